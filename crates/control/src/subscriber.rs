@@ -53,6 +53,9 @@ pub struct Subscriber {
     pub rate_limit: Option<String>,
     /// Its parked deliveries.
     pub parked: u64,
+    /// Why it shares no transaction although it may, as far as the replica that answers has found out.
+    #[serde(default)]
+    pub runs_alone: Option<String>,
 }
 
 /// The reason why a subscriber gets no deliveries.

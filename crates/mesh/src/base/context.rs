@@ -7,6 +7,7 @@ use std::time::Duration;
 use tokio::sync::Notify;
 use uuid::Uuid;
 
+use super::alone::RunsAlone;
 use super::background::Background;
 use super::clock::{SharedClock, SimulatedTime};
 use super::declared::DeclaredContracts;
@@ -50,6 +51,7 @@ pub struct ServiceContext {
     /// Set for a service with a database, before it publishes.
     pub(crate) contracts: OnceLock<DeclaredContracts>,
     pub(crate) undeclared: Undeclared,
+    pub(crate) runs_alone: RunsAlone,
     /// The only outside calls that may be made, while `explore` runs the demo requests.
     pub(crate) real_calls: Option<String>,
 }
@@ -78,6 +80,7 @@ impl ServiceContext {
             recorded_tables: OnceLock::new(),
             contracts: OnceLock::new(),
             undeclared: Undeclared::default(),
+            runs_alone: RunsAlone::default(),
             real_calls: std::env::var(replay::protocol::REAL_CALLS_VARIABLE).ok(),
         })
     }

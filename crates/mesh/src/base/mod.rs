@@ -1,5 +1,6 @@
 //! Foundations for all other modules: clock, configuration, lifecycle, telemetry and fail-points.
 
+pub(crate) mod alone;
 pub(crate) mod background;
 pub(crate) mod backoff;
 pub mod clock;

@@ -66,7 +66,9 @@ async fn show(store: &impl DeadLetterStore, name: &str) -> Result<Subscriber, Re
     let limits = Vec::from_iter(options.rate_limit.map(|rate| rate.to_string()).into_iter().chain(for_each));
     let rate_limit = (!limits.is_empty()).then(|| limits.join(", "));
     let pause = store.records().pause(name).await.map_err(|error| Refused::failed(&error))?;
-    Ok(Subscriber { name: name.to_owned(), pause, rate_limit, parked: store.records().parked(name).await? })
+    let parked = store.records().parked(name).await?;
+    let runs_alone = store.engine().delivery.context.runs_alone.reason(name);
+    Ok(Subscriber { name: name.to_owned(), pause, rate_limit, parked, runs_alone })
 }
 
 /// Returns when no replica admits another delivery.
