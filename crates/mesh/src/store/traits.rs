@@ -71,6 +71,11 @@ pub(crate) trait DeadLetterStore: Jobs + Retries + Sized {
         self.engine().delivery.order_setting.enforced()
     }
 
+    /// Why this process has stopped running the subscriber in shared transactions, if it has.
+    fn why_runs_alone(&self, subscriber: &str) -> Option<String> {
+        self.engine().delivery.context.runs_alone.reason(subscriber)
+    }
+
     /// Runs the redrive of these dead letters and rolls it back. Must run in a task that nothing cancels.
     fn rehearse(&self, filter: &Filter) -> impl Future<Output = Result<Rehearsal, OperationError>> + Send;
 

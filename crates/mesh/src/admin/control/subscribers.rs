@@ -67,7 +67,7 @@ async fn show(store: &impl DeadLetterStore, name: &str) -> Result<Subscriber, Re
     let rate_limit = (!limits.is_empty()).then(|| limits.join(", "));
     let pause = store.records().pause(name).await.map_err(|error| Refused::failed(&error))?;
     let parked = store.records().parked(name).await?;
-    let runs_alone = store.engine().delivery.context.runs_alone.reason(name);
+    let runs_alone = store.why_runs_alone(name);
     Ok(Subscriber { name: name.to_owned(), pause, rate_limit, parked, runs_alone })
 }
 
