@@ -79,7 +79,7 @@ async fn main() -> anyhow::Result<ExitCode> {
     if arguments.first().is_some_and(|first| first == "meshctl") {
         return Ok(meshctl::outcome::exit_code(meshctl::cli::Cli::parse_from(arguments).run().await));
     }
-    if let Some(code) = meshctl::relay::run_if_asked().await {
+    if let Some(code) = sidecar::run_if_asked().await {
         return Ok(code);
     }
     // Figures are comparable only on the same server versions. A process cannot safely set its own environment, so it

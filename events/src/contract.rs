@@ -1,8 +1,6 @@
 //! The list of the shop's events.
 
-#[doc(hidden)]
-pub use contracts::contract::fact;
-pub use contracts::contract::{Contract, FactDeclaration, TwinDeclaration, declare, never_null, qualified_name, twin};
+pub use contracts::contract::{Contract, EventDeclaration, TwinDeclaration, declare, never_null, qualified_name, twin};
 
 use crate::{
     InventoryFailed, InventoryReleased, InventoryReserved, OrderCancelled, OrderConfirmed, OrderCreated,
@@ -10,7 +8,7 @@ use crate::{
 };
 
 /// Every event of the shop, in its current major version.
-pub fn all() -> Vec<FactDeclaration> {
+pub fn all() -> Vec<EventDeclaration> {
     vec![
         declare::<OrderCreated>(),
         declare::<OrderConfirmed>(),
@@ -25,6 +23,6 @@ pub fn all() -> Vec<FactDeclaration> {
 }
 
 /// Every published major version of every event, oldest first. Each decodes to the current one.
-pub fn published() -> Vec<FactDeclaration> {
-    all().iter().flat_map(FactDeclaration::majors).collect()
+pub fn published() -> Vec<EventDeclaration> {
+    all().iter().flat_map(EventDeclaration::majors).collect()
 }

@@ -8,7 +8,7 @@
 //!
 //! 1. Add the struct to its service's module, to this file and to `contract::all`.
 //! 2. List it in a `publishes![]`, and add a step to `flow.rs` if a service must answer it.
-//! 3. Add a sample for each reason code, and rows to `tests/contracts/facts.rs` and `generated.rs`.
+//! 3. Add a sample for each reason code, and rows to `tests/contracts/bodies.rs` and `generated.rs`.
 //! 4. Run `cargo mesh sync` and `cargo mesh contracts check`.
 
 pub mod asyncapi;
@@ -20,9 +20,7 @@ pub mod orders;
 pub mod payments;
 mod sku;
 
-#[doc(hidden)]
-pub use contract::fact;
-pub use contract::{Contract, FactDeclaration, TwinDeclaration, all, declare, published, qualified_name, twin};
+pub use contract::{Contract, EventDeclaration, TwinDeclaration, all, declare, published, qualified_name, twin};
 pub use contracts::{Currency, Money, MoneyError, Outcome, OutcomeKind, money};
 pub use inventory::{FailureReason, InventoryFailed, InventoryReleased, InventoryReserved, Shortage, StockLine};
 pub use orders::{CancelReason, OrderCancelled, OrderConfirmed, OrderCreated, OrderLine};

@@ -1,8 +1,8 @@
 //! Tests the observer's authentication, authorization and input validation.
 
-use meshctl::broker::{Broker, RequestError};
-use meshctl::permissions::OBSERVER;
-use meshctl::target::{NatsTls, Target};
+use client::broker::{Broker, RequestError};
+use client::target::{NatsTls, Target};
+use project::permissions::OBSERVER;
 use reqwest::Method;
 use rig::observer::{Api, OPERATOR_TOKEN, TOKENS, VIEWER_TOKEN, reply};
 use serde_json::json;

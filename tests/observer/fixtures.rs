@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use async_nats::{HeaderMap, jetstream};
 use envelope::{EventType, Metadata, Subject, Timestamp, ids};
-use meshctl::declaration::Declaration;
-use meshctl::dev::servers::nats_users;
-use meshctl::permissions::{self, OBSERVER, OPERATOR};
+use project::nats::Declaration;
+use project::permissions::{self, OBSERVER, OPERATOR};
 use rig::observer::{Api, database, observe};
 use rig::{Project, checkout};
+use sandbox::users::nats_users;
 use serde_json::{Value, json};
 use testkit::{ChildProcess, Nats, NatsOptions, TestDatabase};
 use uuid::Uuid;

@@ -213,7 +213,7 @@ fn an_outline_agrees_with_the_timeline_of_all_messages() {
     let now: Timestamp = Event::created(KEY, 0).metadata.time;
     let essence = |mut flow: Timeline| {
         flow.anomalies.sort();
-        let last = flow.facts.last().map(|event| event.occurrence_id);
+        let last = flow.events.last().map(|event| event.occurrence_id);
         (flow.name(), flow.state, flow.expected, flow.ended_with, flow.duration_ms, flow.anomalies, last)
     };
     for seed in 0..300 {
@@ -228,7 +228,7 @@ fn an_outline_agrees_with_the_timeline_of_all_messages() {
         let is_needed = |it: &&RecordedEvent| outline.has_parts(&kinds) || milestones.contains(&it.stream_sequence);
         let sample = messages.iter().filter(is_needed).cloned().collect();
         let whole = Timeline::of(flow_id, messages, &kinds, now).unwrap();
-        assert_eq!(outline.event_count(), whole.facts.len() as u64, "seed {seed}");
+        assert_eq!(outline.event_count(), whole.events.len() as u64, "seed {seed}");
         assert_eq!(essence(outline.timeline(flow_id, sample, &kinds, now).unwrap()), essence(whole), "seed {seed}");
     }
 }

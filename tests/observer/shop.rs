@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use async_nats::{ConnectOptions, jetstream};
-use meshctl::permissions::inbox_prefix;
+use project::permissions::inbox_prefix;
 use rig::observer::{Api, TOKENS, database, observe};
 use rig::{Dev, PATIENCE};
 use rustix::process::{Pid, Signal, kill_process};

@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::time::Duration;
 
+use client::broker::Broker;
+use client::target::{DevRecord, Target};
 use events::{Currency, Money, OrderCreated, OrderLine, Sku};
-use meshctl::dev::demo_data::{PLENTY, POOR, RICH, SOLD_OUT};
-use meshctl::shop::{NewLine, NewOrder, Shop};
-use meshctl::target::{DevRecord, Target};
+use meshctl::shop::demo_data::{PLENTY, POOR, RICH, SOLD_OUT};
+use meshctl::shop::http::{NewLine, NewOrder, Shop};
 use rig::{Dev, Project, each};
 use serde_json::{Value, json};
 use sqlx::PgPool;
@@ -69,10 +70,9 @@ impl Mesh {
     }
 
     async fn until(&self, order: Uuid, event: &str) {
-        let broker =
-            meshctl::broker::Broker::connect(&Target::of_run(self.record.clone(), ""), "operator").await.unwrap();
+        let broker = Broker::connect(&Target::of_run(self.record.clone(), ""), "operator").await.unwrap();
         let seen = || async {
-            let timeline = meshctl::flows::timeline(&broker, order).await.unwrap();
+            let timeline = meshctl::timeline(&broker, order).await.unwrap();
             timeline.filter(|timeline| timeline.has(event)).ok_or("not yet")
         };
         wait::until(event, WITHIN, seen).await.unwrap();

@@ -8,12 +8,12 @@ use std::sync::atomic::{AtomicU16, Ordering};
 
 use async_nats::jetstream;
 use futures_util::future::try_join_all;
-use meshctl::dev::servers::nats_users;
-use meshctl::permissions::OPERATOR;
-use meshctl::project::programs::{self, CommandLine, Launch};
-use meshctl::project::subscribers::{FILE_VARIABLE, PROGRAM_VARIABLE};
-use meshctl::project::{Project, accounts};
+use project::permissions::OPERATOR;
+use project::programs::{self, CommandLine, Launch};
+use project::{Project, accounts};
+use sandbox::users::nats_users;
 use serde_json::json;
+use sidecar::subscribers::{FILE_VARIABLE, PROGRAM_VARIABLE};
 use tempfile::TempDir;
 use testkit::{ChildProcess, NatsOptions, Program};
 

@@ -65,9 +65,9 @@ pub struct Docs {
 pub struct Schemas {
     /// Print the newest schema of this event, <domain>.<event> or <domain>.<event>.v<major>
     #[arg(value_name = "EVENT")]
-    fact: Option<String>,
+    event: Option<String>,
     /// Add new files to schemas/lock.json; existing entries do not change
-    #[arg(long, conflicts_with = "fact")]
+    #[arg(long, conflicts_with = "event")]
     lock: bool,
     #[command(flatten)]
     folders: Folders,
@@ -77,7 +77,8 @@ pub struct Schemas {
 #[derive(Debug, Serialize)]
 struct Report {
     ok: bool,
-    facts: usize,
+    #[serde(rename = "facts")]
+    events: usize,
     services: usize,
     findings: Vec<Finding>,
 }
@@ -86,16 +87,7 @@ struct Report {
 pub type CodeCheck = fn(&[ContractFolder]) -> anyhow::Result<Vec<Finding>>;
 
 impl Verb {
-    /// Runs the subcommand on the `--dir` folders, or else on the project in the working directory.
-    pub fn run_here(self, check_code: CodeCheck, format: Format) -> anyhow::Result<Outcome> {
-        if let Some(named) = self.named(None)? {
-            return self.run_on(named, None, check_code, format);
-        }
-        let sources = Sources::local(Project::find(None)?);
-        self.run_on(sources.contracts()?, sources.project(), check_code, format)
-    }
-
-    /// Like [`Verb::run_here`], for the project or mesh that the command line selects.
+    /// Runs the subcommand on the `--dir` folders, or else for the project or mesh that the command line selects.
     pub async fn run_for(
         self,
         selection: &Selection,
@@ -197,10 +189,10 @@ fn as_written(
 
 impl Report {
     fn new(folders: &[ContractFolder], findings: Vec<Finding>) -> Self {
-        let events: BTreeSet<&str> = folders.iter().flat_map(ContractFolder::facts).map(|(event, _)| event).collect();
+        let events: BTreeSet<&str> = folders.iter().flat_map(ContractFolder::events).map(|(event, _)| event).collect();
         Self {
             ok: !findings.iter().any(Finding::is_error),
-            facts: events.len(),
+            events: events.len(),
             services: folders.iter().map(|folder| folder.catalogue.services.len()).sum(),
             findings,
         }
@@ -212,7 +204,7 @@ impl fmt::Display for Report {
         self.findings.iter().try_for_each(|finding| writeln!(f, "{finding}"))?;
         let wrong = self.findings.iter().filter(|finding| finding.is_error()).count();
         let verdict = if self.ok { "may be released".to_owned() } else { format!("{wrong} error(s)") };
-        write!(f, "{} events of {} services: {verdict}", self.facts, self.services)
+        write!(f, "{} events of {} services: {verdict}", self.events, self.services)
     }
 }
 

@@ -56,7 +56,8 @@ pub enum Shape {
 struct Report<'a> {
     ok: bool,
     services: usize,
-    facts: usize,
+    #[serde(rename = "facts")]
+    events: usize,
     cycles: &'a [model::Cycle],
     findings: &'a [Finding],
 }
@@ -107,7 +108,7 @@ impl Draw {
             let report = Report {
                 ok: !findings.iter().any(Finding::is_error),
                 services: catalogue.services.len(),
-                facts: graph.facts.len(),
+                events: graph.events.len(),
                 cycles: &graph.cycles,
                 findings: &findings,
             };
@@ -145,8 +146,8 @@ impl fmt::Display for Report<'_> {
         text::findings(f, self.findings)?;
         let errors = self.findings.iter().filter(|finding| finding.is_error()).count();
         match errors {
-            0 => write!(f, "{} services, {} events: sound", self.services, self.facts),
-            errors => write!(f, "{} services, {} events: {errors} error(s)", self.services, self.facts),
+            0 => write!(f, "{} services, {} events: sound", self.services, self.events),
+            errors => write!(f, "{} services, {} events: {errors} error(s)", self.services, self.events),
         }
     }
 }

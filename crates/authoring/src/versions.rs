@@ -33,9 +33,9 @@ pub(crate) fn of(all: &[ContractFiles]) -> anyhow::Result<Versions> {
     let mut versions = Versions::new();
     for files in all {
         let (folder, retired) = (ContractFolder::of(files)?, files.retired()?);
-        for newest in folder.facts().into_iter().filter_map(|(event, major)| folder.newest(event, major)) {
+        for newest in folder.events().into_iter().filter_map(|(event, major)| folder.newest(event, major)) {
             let event_type: EventType = newest.type_name().parse()?;
-            let mut published = folder.catalogue.services.iter().flat_map(|entry| &entry.facts);
+            let mut published = folder.catalogue.services.iter().flat_map(|entry| &entry.events);
             let status = if published.any(|event| event.event_type == event_type) {
                 Status::Published
             } else if retired.contains(&newest.type_name()) {
@@ -43,7 +43,7 @@ pub(crate) fn of(all: &[ContractFiles]) -> anyhow::Result<Versions> {
             } else {
                 Status::Stored
             };
-            let history = folder.revisions(&newest.fact, newest.major).iter().map(|it| it.schema.clone()).collect();
+            let history = folder.revisions(&newest.event, newest.major).iter().map(|it| it.schema.clone()).collect();
             let version = Version { status, revision: newest.revision, schema: newest.schema.clone(), history };
             versions.insert(event_type, version);
         }

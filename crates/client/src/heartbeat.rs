@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-pub use flows::{Handler, Heartbeat, Retry as Trouble};
+pub use flows::Heartbeat;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use uuid::Uuid;

@@ -15,7 +15,8 @@ pub struct ServiceEntry {
     /// The service, which is also the domain of its events and the name of its durable consumer.
     pub service: String,
     /// The events that it may publish.
-    pub facts: Vec<FactEntry>,
+    #[serde(rename = "facts")]
+    pub events: Vec<EventEntry>,
     /// Its HTTP operations and timers that publish.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub actions: Vec<Action>,
@@ -26,17 +27,10 @@ pub struct ServiceEntry {
     pub needs: BTreeMap<String, String>,
 }
 
-impl ServiceEntry {
-    /// The events that it may publish.
-    pub fn events(&self) -> &[FactEntry] {
-        &self.facts
-    }
-}
-
 /// An event that a service may publish.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct FactEntry {
+pub struct EventEntry {
     /// Its type, including the major version.
     #[serde(rename = "type", serialize_with = "event_type_out", deserialize_with = "event_type_in")]
     pub event_type: EventType,

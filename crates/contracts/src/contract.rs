@@ -73,7 +73,7 @@ pub fn twin<O: Older<Newer: Contract> + JsonSchema>() -> TwinDeclaration {
 /// An event's contract as data, independent of its Rust type. [`declare`] builds it; [`Contract`] has an example.
 #[doc(alias = "EventDeclaration")]
 #[derive(Debug, Clone)]
-pub struct FactDeclaration {
+pub struct EventDeclaration {
     /// Its type.
     pub event_type: EventType,
     /// Its schema's revision, which counts additive changes.
@@ -95,7 +95,7 @@ pub struct FactDeclaration {
     pub read: fn(&RawMessage) -> Result<Value, DecodeError>,
 }
 
-impl FactDeclaration {
+impl EventDeclaration {
     /// For an effect: the compensating event, `<domain>.<event>`.
     pub fn undone_by(&self) -> Option<&'static str> {
         undone_by(self.outcomes)
@@ -124,12 +124,9 @@ pub fn qualified_name<E: Event>() -> String {
     EventType::of::<E>().qualified_name()
 }
 
-#[doc(hidden)]
-pub use qualified_name as fact;
-
 /// The contract of the event `C`, as data.
-pub fn declare<C: Contract>() -> FactDeclaration {
-    FactDeclaration {
+pub fn declare<C: Contract>() -> EventDeclaration {
+    EventDeclaration {
         event_type: EventType::of::<C>(),
         revision: C::REVISION,
         publisher: C::DOMAIN,

@@ -3,8 +3,8 @@
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::catalogue::{Action, FactEntry, Reaction};
-use crate::{Contract, FactDeclaration, Flow, Offer, Roles, declare, qualified_name};
+use crate::catalogue::{Action, EventEntry, Reaction};
+use crate::{Contract, EventDeclaration, Flow, Offer, Roles, declare, qualified_name};
 
 /// One service.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -47,7 +47,8 @@ pub struct SubscriberDescription {
     /// Its name, by which the inbox deduplicates.
     pub name: String,
     /// The type that it consumes, `<domain>.<event>.v<major>`.
-    pub hears: String,
+    #[serde(rename = "hears")]
+    pub consumes: String,
     /// The older major versions that it upcasts.
     pub lifts: Vec<u16>,
     /// The events that it may publish, `<domain>.<event>`; `None` when its code does not declare them.
@@ -72,7 +73,7 @@ pub struct SubscriberDescription {
 #[non_exhaustive]
 pub struct EventDescription {
     /// Its entry in the catalogue.
-    pub entry: FactEntry,
+    pub entry: EventEntry,
     /// The fields that hold personal data.
     pub personal: Vec<String>,
     /// JSON Schema of its body.
@@ -82,8 +83,8 @@ pub struct EventDescription {
 impl EventDescription {
     /// Every major version in which `C` is published, the oldest first.
     pub fn of<C: Contract>() -> Vec<Self> {
-        let describe = |major: FactDeclaration| Self {
-            entry: FactEntry {
+        let describe = |major: EventDeclaration| Self {
+            entry: EventEntry {
                 revision: major.revision,
                 outcome: major.outcomes.iter().map(|outcome| outcome.kind()).collect(),
                 undone_by: major.undone_by().map(str::to_owned),

@@ -16,9 +16,7 @@ mod open_enum;
 mod outcome;
 mod roles;
 
-#[doc(hidden)]
-pub use contract::fact;
-pub use contract::{Contract, FactDeclaration, TwinDeclaration, declare, qualified_name, twin};
+pub use contract::{Contract, EventDeclaration, TwinDeclaration, declare, qualified_name, twin};
 /// Implements [`Event`](trait@Event) and [`Contract`].
 ///
 /// ```

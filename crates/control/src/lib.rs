@@ -8,8 +8,6 @@
 //! histories, or ends its page early.
 
 pub mod act;
-#[doc(hidden)]
-mod compat;
 pub mod dead;
 pub mod endpoint;
 pub mod explain;
@@ -24,9 +22,6 @@ pub mod saga;
 pub mod status;
 pub mod subscriber;
 
-#[doc(hidden)]
-#[expect(clippy::disallowed_types, reason = "their released paths")]
-pub use compat::{Endpoint, Extension};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 

@@ -97,7 +97,8 @@ pub struct Explanation {
     /// The lease of the key's bucket group.
     pub lease: Option<Lease>,
     /// The events, in order.
-    pub facts: Vec<Event>,
+    #[serde(rename = "facts")]
+    pub events: Vec<Event>,
 }
 
 /// The lease of a bucket group.

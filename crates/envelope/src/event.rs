@@ -165,16 +165,6 @@ impl EventType {
     pub fn same_event(&self, other: &Self) -> bool {
         self.domain == other.domain && self.name == other.name
     }
-
-    #[doc(hidden)]
-    pub fn fact(&self) -> String {
-        self.qualified_name()
-    }
-
-    #[doc(hidden)]
-    pub fn same_fact(&self, other: &Self) -> bool {
-        self.same_event(other)
-    }
 }
 
 /// The type of `E` as text, e.g. `orders.order_created.v1`.

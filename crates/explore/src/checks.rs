@@ -174,7 +174,7 @@ impl Checks {
         let mut number = 0;
         for flow in &trial.flows {
             number += 1;
-            for event in &flow.timeline.facts {
+            for event in &flow.timeline.events {
                 let name = event.qualified_name();
                 number += usize::from(self.judge.kinds.is_after_end(name) && !self.roles.effects.contains_key(name));
                 passes.insert(event.occurrence_id, number);
@@ -203,7 +203,7 @@ impl Checks {
         if !timeline.ended_with.iter().any(|end| self.roles.setbacks.contains(end)) {
             return Vec::new();
         }
-        let names = BTreeSet::from_iter(timeline.facts.iter().map(TimelineEvent::qualified_name));
+        let names = BTreeSet::from_iter(timeline.events.iter().map(TimelineEvent::qualified_name));
         // Only the timeline knows which effects are of a round that succeeded, and so may stay.
         if names.iter().any(|name| self.judge.kinds.is_after_end(name)) {
             return trial
@@ -212,13 +212,13 @@ impl Checks {
                 .map(|(effect, undo)| judge::not_undone(effect, undo))
                 .collect();
         }
-        let is_own = |event: &&StoredEvent| timeline.facts.iter().any(|own| own.occurrence_id == event.occurrence());
+        let is_own = |event: &&StoredEvent| timeline.events.iter().any(|own| own.occurrence_id == event.occurrence());
         let own = Flow { events: flow.events.iter().filter(is_own).cloned().collect(), ..Flow::default() };
         let problem = |effect: &str| {
             let undo = self.roles.effects.get(effect)?.as_ref()?;
             let mut keys = self.effects.keys_not_undone(&own, effect, undo);
             let is_undone = keys.is_empty() && timeline.is_undone(effect, undo);
-            keys.retain(|key| *key != timeline.facts[0].key);
+            keys.retain(|key| *key != timeline.events[0].key);
             let keys = if keys.is_empty() { String::new() } else { format!(" for {}", keys.join(" and ")) };
             (!is_undone && trial.must_undo(judged, effect, undo)).then(|| judge::not_undone(effect, undo) + &keys)
         };
@@ -336,7 +336,7 @@ fn key_fields(project: &Project) -> anyhow::Result<BTreeMap<String, String>> {
     Ok(project
         .schemas()?
         .iter()
-        .filter_map(|it| Some((it.fact.clone(), it.schema["x-event"]["key"].as_str()?.to_owned())))
+        .filter_map(|it| Some((it.event.clone(), it.schema["x-event"]["key"].as_str()?.to_owned())))
         .collect())
 }
 

@@ -155,7 +155,7 @@ impl<'a> Command<'a> {
             let subscribers = description.iter().flat_map(|it| &it.subscribers);
             report.subscribers_not_reached.extend(subscribers.map(|(name, _)| format!("{service}/{name}")));
         }
-        let declared = self.checks.judge.catalogue.services.iter().flat_map(|entry| &entry.facts);
+        let declared = self.checks.judge.catalogue.services.iter().flat_map(|entry| &entry.events);
         report.events_not_reached.extend(declared.map(|event| event.event_type.qualified_name()));
         let is_left_out = |name: &&String| !self.services.is_empty() && !self.services.contains_key(*name);
         report.left_out = self.checks.services.iter().filter(is_left_out).cloned().collect();

@@ -135,7 +135,7 @@ impl Standstill<'_> {
             steps.any(|step| next_due_in.is_none_or(|due_in| step.within < due_in))
         });
         if has_succeeded {
-            is_late || !flow.timeline.facts.iter().any(|event| self.roles.setbacks.contains(event.qualified_name()))
+            is_late || !flow.timeline.events.iter().any(|event| self.roles.setbacks.contains(event.qualified_name()))
         } else {
             is_late && flow.open_steps().all(|open| can_end(&open.owner))
         }
@@ -151,11 +151,11 @@ impl Standstill<'_> {
 
     /// The services with a subscriber that got an event on the way to success, and published nothing.
     fn silent_services(&self, flow: &Judged<'_>) -> Vec<&str> {
-        let events = &flow.timeline.facts;
+        let events = &flow.timeline.events;
         let is_silent = |reaction: &Reaction| {
             let is_answered = |asked: &TimelineEvent| {
                 let is_asked = |id| id == asked.id || asked.twins.iter().any(|version| version.id == id);
-                events.iter().any(|it| it.caused_by.is_some_and(is_asked) && it.speaker == reaction.subscriber)
+                events.iter().any(|it| it.caused_by.is_some_and(is_asked) && it.publisher == reaction.subscriber)
             };
             reaction.emits.iter().any(|event| flow.kind.needed.contains(event))
                 && !events.iter().filter(|event| event.qualified_name() == reaction.on).all(is_answered)

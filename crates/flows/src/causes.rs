@@ -5,7 +5,7 @@ mod text;
 use control::explain::FAILED_AFTER_CLAIM;
 use control::subscriber::PAUSED;
 use envelope::Timestamp;
-use serde::{Serialize, Serializer};
+use serde::Serialize;
 use uuid::Uuid;
 
 use crate::summary::signature;
@@ -69,7 +69,6 @@ pub enum Cause {
         error: String,
     },
     /// The delivery is parked because its subscriber is paused.
-    #[serde(serialize_with = "with_keys_of_dead_letter")]
     Paused {
         /// The subscriber.
         subscriber: String,
@@ -95,20 +94,6 @@ pub enum Cause {
         /// The evidence that is missing.
         missing: String,
     },
-}
-
-/// The state that a pause has in released JSON, where it poses as a dead letter.
-pub(crate) const PARKED: &str = "parked";
-
-/// Serializes a pause with the keys that it has in released JSON.
-fn with_keys_of_dead_letter<S: Serializer>(
-    subscriber: &str,
-    event_id: &Uuid,
-    pause: &str,
-    serializer: S,
-) -> Result<S::Ok, S::Error> {
-    serde_json::json!({ "subscriber": subscriber, "event_id": event_id, "state": PARKED, "reason": PAUSED, "error": pause })
-        .serialize(serializer)
 }
 
 impl Cause {

@@ -1,7 +1,5 @@
 //! Says what is known of the deliveries of an open flow.
 
-#[doc(hidden)]
-pub mod compat;
 mod diagnoser;
 mod findings;
 mod lane;

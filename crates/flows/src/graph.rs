@@ -74,7 +74,7 @@ impl Graph {
     }
 
     fn add_events(&mut self, service: &ServiceEntry) {
-        for event in service.events() {
+        for event in &service.events {
             let name = event.event_type.qualified_name();
             let if_marked = |role: OutcomeKind| event.outcome.contains(&role).then(|| name.clone());
             self.entries.extend(if_marked(OutcomeKind::Entry));

@@ -28,14 +28,14 @@ impl<'a> Delivery<'a> {
         for entry in services {
             // A subscriber need not declare what it publishes, so only a service without events is sure to publish
             // none.
-            for reaction in entry.reactions.iter().filter(|it| !it.emits.is_empty() || !entry.events().is_empty()) {
+            for reaction in entry.reactions.iter().filter(|it| !it.emits.is_empty() || !entry.events.is_empty()) {
                 subscribers.entry(&reaction.on).or_default().push((&entry.service, reaction));
             }
         }
         let outcome = |event: &'a TimelineEvent| Some((event.caused_by?, event.service.as_str(), event.publisher()));
-        let outcomes: HashSet<(Uuid, &str, &str)> = timeline.events().iter().filter_map(outcome).collect();
+        let outcomes: HashSet<(Uuid, &str, &str)> = timeline.events.iter().filter_map(outcome).collect();
         let mut found = Vec::new();
-        for (at, event) in timeline.events().iter().enumerate() {
+        for (at, event) in timeline.events.iter().enumerate() {
             for &(service, reaction) in subscribers.get(event.qualified_name()).into_iter().flatten() {
                 let delivery = Self { service, reaction, event, at };
                 let subscriber = reaction.subscriber.as_str();
@@ -84,7 +84,7 @@ pub(crate) struct Place {
 
 impl<'a> Inquiry<'a> {
     pub(crate) fn new(timeline: &'a Timeline) -> Self {
-        let lineage = Lineage::new(timeline.flow_id, timeline.events());
+        let lineage = Lineage::new(timeline.flow_id, &timeline.events);
         let open = |step: &'a Expected| {
             let matching = step.matching(&lineage, &timeline.ended_with);
             let positions = matching.open().enumerate().map(|(position, (number, _))| (number, position)).collect();

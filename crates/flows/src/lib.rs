@@ -24,17 +24,13 @@ mod alike;
 mod anomaly;
 mod blocker;
 mod causes;
-#[doc(hidden)]
-mod compat;
 mod course;
 mod dead_letter;
 pub mod diagnosis;
 mod event;
 mod evidence;
-#[doc(hidden)]
 pub mod graph;
 mod heartbeat;
-#[doc(hidden)]
 pub mod index;
 mod inquiry;
 mod kinds;
@@ -42,7 +38,6 @@ mod lineage;
 pub mod links;
 mod matching;
 mod occurrence;
-#[doc(hidden)]
 pub mod operator;
 mod outline;
 mod outlook;
@@ -53,7 +48,6 @@ mod sagas;
 mod scheduled;
 mod settlement;
 mod since;
-#[doc(hidden)]
 pub mod sorted;
 pub mod state;
 pub mod summary;
@@ -63,13 +57,8 @@ mod waits;
 
 pub use alike::{fold_alike, fold_rounds};
 pub use blocker::{BlockedDelivery, Blockers};
-#[doc(hidden)]
-#[expect(clippy::disallowed_types, reason = "their released paths")]
-pub use compat::{Cause, Why};
 pub use control::explain::{Blocked, Blocker, Delivered, Scheduled};
 pub use dead_letter::is_dead_letter;
-#[doc(hidden)]
-pub use diagnosis::compat as cause;
 pub use diagnosis::{Diagnoser, Diagnosis};
 pub use event::{ROUTE_PROBED, RecordedEvent, display_name, raw_message};
 pub use evidence::{Evidence, Unpublished};
@@ -87,7 +76,6 @@ pub use since::Since;
 pub use state::FlowState;
 pub use summary::{signature, summary};
 pub use timeline::{Timeline, TimelineEvent};
-#[doc(hidden)]
 pub use waits::Stalls;
 pub use waits::{Route, Silence, Silent, Survey, Verdict, Wait, Waits};
 

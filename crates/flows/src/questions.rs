@@ -19,7 +19,7 @@ pub fn questions(timelines: &[Timeline], services: &[ServiceEntry]) -> BTreeMap<
             involved.insert(delivery.service);
         }
         for service in involved {
-            let keys = timeline.events().iter().filter(|event| !event.is_act()).map(|event| event.key.as_str());
+            let keys = timeline.events.iter().filter(|event| !event.is_act()).map(|event| event.key.as_str());
             asked.entry(service).or_default().1.extend(keys);
         }
     }

@@ -15,7 +15,7 @@ impl Timeline {
             event.service == entry.service
                 || entry.reactions.iter().any(|reaction| reaction.on == event.qualified_name())
         };
-        !entry.events().is_empty() && self.events().iter().any(took_part)
+        !entry.events.is_empty() && self.events.iter().any(took_part)
     }
 
     /// Lists the flow's scheduled events as expected. They do not change its state. Nobody owes them, so a text should
@@ -23,7 +23,7 @@ impl Timeline {
     pub fn expect_scheduled(&mut self, scheduled: impl IntoIterator<Item = Scheduled>, now: Timestamp) {
         for Scheduled { event, due_at, caused_by, .. } in scheduled.into_iter().filter(|it| it.flow_id == self.flow_id)
         {
-            let cause = self.events().iter().find(|known| Some(known.id) == caused_by);
+            let cause = self.events.iter().find(|known| Some(known.id) == caused_by);
             self.expected.push(Expected {
                 owner: service_of(&event).to_owned(),
                 expect: vec![event],

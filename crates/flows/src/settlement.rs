@@ -24,7 +24,7 @@ impl<'a> LastDeliveries<'a> {
         let mut deliveries = Vec::new();
         for entry in services {
             for reaction in entry.reactions.iter().filter(|reaction| !reaction.emits.is_empty()) {
-                let last = flow.events().iter().rfind(|event| event.qualified_name() == reaction.on);
+                let last = flow.events.iter().rfind(|event| event.qualified_name() == reaction.on);
                 deliveries.extend(last.map(|event| Delivery {
                     service: &entry.service,
                     subscriber: &reaction.subscriber,

@@ -44,7 +44,8 @@ pub struct Timeline {
     /// From the first event to the last, in milliseconds.
     pub duration_ms: i64,
     /// Its events, in the order of the stream. One that was published in several major versions appears once.
-    pub facts: Vec<TimelineEvent>,
+    #[serde(rename = "facts")]
+    pub events: Vec<TimelineEvent>,
     /// The open steps, most urgent first.
     pub expected: Vec<Expected>,
     /// Anomalies, as sentences.
@@ -81,7 +82,7 @@ impl Timeline {
             ended_with: Vec::new(),
             started_at,
             duration_ms: steps.map(|event| event.delay_ms).max().unwrap_or_default(),
-            facts: events,
+            events,
             expected: Vec::new(),
             anomalies: Vec::new(),
             unread: None,
@@ -90,24 +91,19 @@ impl Timeline {
             timeline.follow(kind, &occurrences, &elsewhere, now);
         }
         timeline.anomalies.extend(BTreeSet::from_iter(occurrences.iter().filter_map(|it| anomaly::gave_up(&it.event))));
-        timeline.anomalies.extend(contradictions(&occurrences, timeline.events()));
-        timeline.anomalies.extend(misnumbered(flow_id, timeline.events(), &elsewhere));
+        timeline.anomalies.extend(contradictions(&occurrences, &timeline.events));
+        timeline.anomalies.extend(misnumbered(flow_id, &timeline.events, &elsewhere));
         Some(timeline)
-    }
-
-    /// Its events, in the order of the stream.
-    pub fn events(&self) -> &[TimelineEvent] {
-        &self.facts
     }
 
     /// The kind that its first entry event begins.
     pub(crate) fn kind_in<'k>(&self, kinds: &'k Kinds) -> Option<&'k Kind> {
-        self.events().iter().find_map(|event| kinds.begun_by(event.qualified_name()))
+        self.events.iter().find_map(|event| kinds.begun_by(event.qualified_name()))
     }
 
     /// Sets all that depends on the flow's kind.
     fn follow(&mut self, kind: &Kind, occurrences: &[Occurrence], elsewhere: &[RecordedEvent], now: Timestamp) {
-        let events = &self.facts;
+        let events = &self.events;
         let scheduled = occurrences.iter().zip(events).filter(|(it, _)| it.event.metadata.is_scheduled());
         let scheduled: BTreeSet<u64> = scheduled.map(|(_, event)| event.first_sequence()).collect();
         let started = started(self.flow_id, occurrences, elsewhere);
@@ -133,13 +129,13 @@ impl Timeline {
         if self.expected.is_empty() {
             return Vec::new();
         }
-        let lineage = Lineage::new(self.flow_id, self.events());
+        let lineage = Lineage::new(self.flow_id, &self.events);
         self.expected.iter().filter_map(|step| Parts::of(step, &step.matching(&lineage, &self.ended_with))).collect()
     }
 
     /// Whether each occurrence of an effect has its undo, matched as the answers of a step are.
     pub fn is_undone(&self, effect: &str, undo: &str) -> bool {
-        let (lineage, expect) = (Lineage::new(self.flow_id, self.events()), [undo.to_owned()]);
+        let (lineage, expect) = (Lineage::new(self.flow_id, &self.events), [undo.to_owned()]);
         let rule =
             Rule { after: effect, given: None, expect: &expect, owner: service_of(undo), ends: &self.ended_with };
         Matching::new(&lineage, rule).open().count() == 0
@@ -148,7 +144,7 @@ impl Timeline {
     /// Marks the timeline as partial: only the events about the flow's own key were read, and `unread` others were skipped.
     pub fn without_other_keys(mut self, unread: u64) -> Self {
         // A cause may be among the unread events.
-        let missing: BTreeSet<String> = self.events().iter().filter_map(missing_cause).collect();
+        let missing: BTreeSet<String> = self.events.iter().filter_map(missing_cause).collect();
         self.anomalies.retain(|anomaly| !missing.contains(anomaly));
         Self { unread: Some(unread), ..self }
     }
@@ -156,8 +152,8 @@ impl Timeline {
     /// How long after `now` its state changes if no further event comes. `now` is the time that it was derived for.
     pub fn next_change_in_ms(&self, kinds: &Kinds, now: Timestamp) -> Option<i64> {
         let kind = self.kind_in(kinds).filter(|_| self.state.is_open())?;
-        let course = Course::of(kind, self.flow_id, self.events());
-        let deadline = state::deadline_in_ms(kind, &course, self.events(), now).filter(|left| *left >= 0);
+        let course = Course::of(kind, self.flow_id, &self.events);
+        let deadline = state::deadline_in_ms(kind, &course, &self.events, now).filter(|left| *left >= 0);
         let left = match self.state {
             FlowState::Running | FlowState::Compensating => {
                 self.expected.iter().map(|step| step.due_in_ms).chain(deadline).min()
@@ -170,13 +166,13 @@ impl Timeline {
 
     /// Its name for people: the key that it started from, else its id.
     pub fn name(&self) -> String {
-        let own = self.events().iter().find(|event| ids::is_flow_of(self.flow_id, &event.key));
+        let own = self.events.iter().find(|event| ids::is_flow_of(self.flow_id, &event.key));
         own.map_or_else(|| self.flow_id.to_string(), |event| event.key.clone())
     }
 
     /// Whether an event of this name, `<domain>.<event>`, is in it.
     pub fn has(&self, event: &str) -> bool {
-        self.events().iter().any(|known| known.qualified_name() == event)
+        self.events.iter().any(|known| known.qualified_name() == event)
     }
 }
 
@@ -191,7 +187,7 @@ fn entries(occurrences: &[Occurrence], started_at: Timestamp, kinds: &Kinds) -> 
             occurrence_id: metadata.occurrence(),
             event_type: metadata.event_type.to_string(),
             service: event.service().to_owned(),
-            speaker: event.publisher().to_owned(),
+            publisher: event.publisher().to_owned(),
             key: metadata.key.clone(),
             time: metadata.time,
             delay_ms: metadata.time.unix_millis() - started_at.unix_millis(),

@@ -21,7 +21,8 @@ pub struct TimelineEvent {
     /// The service that published it.
     pub service: String,
     /// The subscriber, endpoint or timer in it.
-    pub speaker: String,
+    #[serde(rename = "speaker")]
+    pub publisher: String,
     /// Its key, within which order is kept.
     pub key: String,
     /// When it happened.
@@ -59,11 +60,6 @@ impl TimelineEvent {
         self.event_type.rsplit_once(".v").map_or(self.event_type.as_str(), |(event, _major)| event)
     }
 
-    /// The subscriber, endpoint or timer that published it.
-    pub fn publisher(&self) -> &str {
-        &self.speaker
-    }
-
     /// The newer major versions in which it was published as well.
     pub fn newer_versions(&self) -> &[NewerVersion] {
         &self.twins
@@ -71,7 +67,7 @@ impl TimelineEvent {
 
     /// Whether it is the record of an operator's act. A record stands in the timeline, and is no step of the flow.
     pub fn is_act(&self) -> bool {
-        self.publisher() == act::EMITTER && self.qualified_name().split('.').nth(1) == Some(act::EVENT)
+        self.publisher == act::EMITTER && self.qualified_name().split('.').nth(1) == Some(act::EVENT)
     }
 
     /// The stream sequence of its last version. A subscriber whose watermark has passed it has received the event.

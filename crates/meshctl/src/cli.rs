@@ -182,9 +182,7 @@ impl Cli {
             Verb::Subscribers(command) => Box::pin(async move { command.run(&selection.resolve()?, format).await }),
             Verb::Reconcile(reconcile) => Box::pin(async move { reconcile.run(&selection.resolve()?, format).await }),
             Verb::Flows(FlowsVerb::Read(command)) => {
-                Box::pin(
-                    async move { command.run_in(&selection.resolve()?, selection.project()?.as_ref(), format).await },
-                )
+                Box::pin(async move { command.run(&selection.resolve()?, selection.project()?.as_ref(), format).await })
             }
             Verb::Flows(FlowsVerb::Act(command)) => Box::pin(async move { command.run(&selection, format).await }),
             Verb::Observer(config) => {

@@ -7,10 +7,10 @@ use std::process::{Command, Output};
 use std::sync::LazyLock;
 
 use async_nats::{ConnectOptions, jetstream};
+use client::target::DevRecord;
 use envelope::EventType;
 use events::OrderCancelled;
 use futures_util::StreamExt;
-use meshctl::target::DevRecord;
 use rig::browser::{self, Browser, Entry};
 use rig::tour::Reader;
 use rig::{Dev, PATIENCE, Project, Ran, checkout};

@@ -8,7 +8,7 @@ use std::path::Path;
 use cli_base::json::{json_files, read_json};
 use cli_base::outcome::Failure;
 use contracts::Roles;
-use contracts::catalogue::{FactEntry, ServiceEntry};
+use contracts::catalogue::{EventEntry, ServiceEntry};
 use contracts::flow::Flow;
 
 /// The file with the flows, beside the folder `catalogue`.
@@ -56,8 +56,8 @@ impl Catalogue {
     }
 
     /// The declaration of an event, `<domain>.<event>`, in any of its major versions.
-    pub fn event(&self, name: &str) -> Option<&FactEntry> {
-        self.services.iter().flat_map(|entry| &entry.facts).find(|event| event.event_type.qualified_name() == name)
+    pub fn event(&self, name: &str) -> Option<&EventEntry> {
+        self.services.iter().flat_map(|entry| &entry.events).find(|event| event.event_type.qualified_name() == name)
     }
 }
 

@@ -28,7 +28,7 @@ pub fn users(services: &[ServiceEntry], stream: &str, buckets: &[String]) -> Use
     let service = |entry: &ServiceEntry| {
         let names = || services.iter().map(|entry| entry.service.as_str());
         let is_own = |bucket: &&String| bucket_owner(bucket, names()) == Some(entry.service.as_str());
-        let roles = Roles { publishes: !entry.facts.is_empty(), consumes: !entry.reactions.is_empty() };
+        let roles = Roles { publishes: !entry.events.is_empty(), consumes: !entry.reactions.is_empty() };
         service(&entry.service, roles, stream, buckets.iter().filter(is_own))
     };
     let mut users: Vec<User> = services.iter().map(service).collect();

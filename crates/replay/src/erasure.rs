@@ -100,9 +100,6 @@ pub struct SearchResult {
     pub buckets: BTreeSet<String>,
 }
 
-#[doc(hidden)]
-pub use SearchResult as Found;
-
 impl SearchResult {
     /// Adds another page.
     pub fn add(&mut self, page: Self) {

@@ -67,9 +67,6 @@ pub struct ValueMatch<'a> {
     punctuation: Vec<(char, &'a str)>,
 }
 
-#[doc(hidden)]
-pub use ValueMatch as Found;
-
 impl PersonalValues {
     /// No values yet. Those of fewer than `shortest` bytes will not be looked for inside a text.
     pub fn new(shortest: usize) -> Self {

@@ -42,7 +42,7 @@ impl Contracts {
         }
         let mut listed = BTreeSet::new();
         for entry in &catalogue.services {
-            listed.extend(entry.facts.iter().map(|event| event.event_type.to_string()));
+            listed.extend(entry.events.iter().map(|event| event.event_type.to_string()));
             listed.extend(entry.reactions.iter().flat_map(contracts::catalogue::Reaction::types));
         }
         Ok(Self { schemas, listed, publishers: catalogue.services.iter().map(|entry| entry.service.clone()).collect() })

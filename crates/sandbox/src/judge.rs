@@ -105,7 +105,7 @@ impl Judge {
             })
         };
         let mut flows = Vec::from_iter(sorted.flows.into_iter().filter_map(judged));
-        flows.sort_by_key(|flow| flow.timeline.facts.first().map(|event| event.stream_sequence));
+        flows.sort_by_key(|flow| flow.timeline.events.first().map(|event| event.stream_sequence));
         if let Some(first) = flows.first_mut() {
             first.is_main = true;
         }
@@ -169,7 +169,7 @@ impl Judged<'_> {
     }
 
     fn count(&self, event: &str) -> usize {
-        self.timeline.facts.iter().filter(|known| known.qualified_name() == event).count()
+        self.timeline.events.iter().filter(|known| known.qualified_name() == event).count()
     }
 }
 

@@ -63,7 +63,7 @@ impl Teams {
 
     /// Whether the pulled contracts have this event.
     pub fn declares(&self, event: &str) -> bool {
-        self.absent.iter().flat_map(|entry| &entry.facts).any(|it| it.event_type.qualified_name() == event)
+        self.absent.iter().flat_map(|entry| &entry.events).any(|it| it.event_type.qualified_name() == event)
     }
 
     /// The absent services that have published one of these events, or may publish another because of them.

@@ -10,10 +10,9 @@ use anyhow::{anyhow, bail};
 use cli_base::json::read_json;
 use cli_base::output::say;
 use futures_util::future::BoxFuture;
-use mesh::remote::{BodySchema, Post, ProgramHealth, RemoteOffer, RepliedEvent, ReplyEvent, Transport};
+use mesh::remote::{BodySchema, Post, ProgramHealth, RemoteOffer, ReplyEvent, Transport};
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
-use uuid::Uuid;
 
 use crate::subscribers::{Offered, Subscribers, schema_path};
 
@@ -76,10 +75,6 @@ pub(crate) struct Checked {
 }
 
 impl Transport for Checked {
-    fn send(&self, key: Uuid, event: String) -> BoxFuture<'_, Result<Vec<RepliedEvent>, mesh::Failure>> {
-        self.transport.send(key, event)
-    }
-
     fn post(&self, post: Post) -> BoxFuture<'_, Result<Vec<ReplyEvent>, mesh::Failure>> {
         Box::pin(async move {
             let replied = self.transport.post(post).await?;

@@ -96,7 +96,7 @@ async fn run_service(Relay { service: name, arguments }: Relay) -> ExitCode {
                 let service = library.into_iter().fold(service, Service::with_library);
                 tables.into_iter().fold(service, Service::capture).with_remote_acts(offers, personal)
             });
-            Service::completed_sidecar_main(name.leak(), build, arguments, subscribers, events, complete).await
+            Service::sidecar_main(name.leak(), build, arguments, subscribers, events, complete).await
         }
         Err(error) => exit_code(Err(error)),
     }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use anyhow::{Context, anyhow, bail};
 use cli_base::clock;
 use futures_util::future::BoxFuture;
-use mesh::remote::{Answer, ClosedConnection, Post, ProgramHealth, RepliedEvent, ReplyEvent, Transport};
+use mesh::remote::{Answer, ClosedConnection, Post, ProgramHealth, ReplyEvent, Transport};
 use mesh::{Failure, OrReject};
 use reqwest::header::{ACCEPT_ENCODING, CONTENT_TYPE, HeaderValue};
 use reqwest::{Client, ClientBuilder, RequestBuilder, Response, StatusCode, Url, redirect};
@@ -174,12 +174,6 @@ impl Webhook {
 }
 
 impl Transport for Webhook {
-    fn send(&self, key: Uuid, event: String) -> BoxFuture<'_, Result<Vec<RepliedEvent>, Failure>> {
-        let mut post = Post::default();
-        (post.key, post.event) = (key, event);
-        Box::pin(async { Ok(self.post(post).await?.into_iter().map(|replied| replied.event).collect()) })
-    }
-
     fn post(&self, post: Post) -> BoxFuture<'_, Result<Vec<ReplyEvent>, Failure>> {
         Box::pin(async move {
             let is_pooled = !post.is_resend;

@@ -27,7 +27,7 @@ fn the_catalogue_lists_the_events_of_the_code() {
         .into_iter()
         .flat_map(|entry| {
             let service = entry.service;
-            entry.facts.into_iter().map(move |event| (service.clone(), event))
+            entry.events.into_iter().map(move |event| (service.clone(), event))
         })
         .map(|(service, event)| (service, event.event_type, event.revision, event.outcome, event.undone_by))
         .collect();
@@ -72,7 +72,7 @@ fn the_reactions_are_these() {
 fn published() -> BTreeMap<String, (String, BTreeSet<u16>)> {
     let mut events: BTreeMap<String, (String, BTreeSet<u16>)> = BTreeMap::new();
     for entry in services() {
-        for event in entry.facts {
+        for event in entry.events {
             let name = event.event_type.qualified_name();
             events
                 .entry(name)
@@ -150,7 +150,7 @@ fn every_cycle_declares_a_bound() {
 fn failures_lead_to_every_undo() {
     let edges = edges(true);
     let events = all();
-    let name = |event: &events::FactDeclaration| event.event_type.qualified_name();
+    let name = |event: &events::EventDeclaration| event.event_type.qualified_name();
     for failure in events.iter().filter(|event| event.outcomes.contains(&events::Outcome::Failure)) {
         for effect in &events {
             let Some(undo) = effect.undone_by() else { continue };

@@ -3,8 +3,8 @@
 #![expect(clippy::expect_used, clippy::panic, reason = "a failing step fails the test that took it")]
 
 mod asyncapi;
+mod bodies;
 mod catalogue;
-mod facts;
 mod flow;
 mod generated;
 mod hostile;

@@ -10,7 +10,7 @@ use std::{
     sync::Once,
 };
 
-use events::FactDeclaration;
+use events::EventDeclaration;
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 
@@ -19,18 +19,18 @@ pub(crate) fn root() -> PathBuf {
 }
 
 /// `schemas/<domain>.<event>`.
-pub(crate) fn folder(declared: &FactDeclaration) -> PathBuf {
+pub(crate) fn folder(declared: &EventDeclaration) -> PathBuf {
     let event_type = &declared.event_type;
     root().join(event_type.qualified_name())
 }
 
 /// The path of its newest schema below `schemas`.
-fn schema_name(declared: &FactDeclaration) -> String {
+fn schema_name(declared: &EventDeclaration) -> String {
     let event_type = &declared.event_type;
     format!("{}/v{}/r{}.schema.json", event_type.qualified_name(), event_type.major, declared.revision)
 }
 
-fn schema_text(declared: &FactDeclaration) -> String {
+fn schema_text(declared: &EventDeclaration) -> String {
     let mut text = serde_json::to_string_pretty(&declared.schema).expect("a schema is JSON");
     text.push('\n');
     text

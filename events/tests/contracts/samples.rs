@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use envelope::{EventType, Metadata, RawMessage, Subject};
-use events::FactDeclaration;
+use events::EventDeclaration;
 use serde_json::Value;
 use uuid::Uuid;
 
@@ -44,7 +44,7 @@ fn errors(schema: &Value, instance: &Value) -> Vec<String> {
 }
 
 /// The samples of one major version of an event, with their bytes.
-fn samples(declared: &FactDeclaration, major: u16) -> Vec<(PathBuf, Vec<u8>)> {
+fn samples(declared: &EventDeclaration, major: u16) -> Vec<(PathBuf, Vec<u8>)> {
     let folder = folder(declared).join(format!("v{major}")).join("samples");
     let found: Vec<_> = files(&folder).into_iter().map(|path| (path.clone(), read(&path))).collect();
     assert!(!found.is_empty(), "no samples in {}", folder.display());
@@ -52,7 +52,7 @@ fn samples(declared: &FactDeclaration, major: u16) -> Vec<(PathBuf, Vec<u8>)> {
 }
 
 /// The samples of one major version of an event, by file name.
-pub(crate) fn of_major(declared: &FactDeclaration, major: u16) -> Vec<(String, Value)> {
+pub(crate) fn of_major(declared: &EventDeclaration, major: u16) -> Vec<(String, Value)> {
     let named = |(path, body): (PathBuf, Vec<u8>)| {
         let name = path.file_name().expect("a file").to_string_lossy().into_owned();
         (name, serde_json::from_slice(&body).expect("JSON"))
@@ -61,7 +61,7 @@ pub(crate) fn of_major(declared: &FactDeclaration, major: u16) -> Vec<(String, V
 }
 
 /// Every sample of the current majors.
-pub(crate) fn current() -> Vec<(FactDeclaration, PathBuf, Value)> {
+pub(crate) fn current() -> Vec<(EventDeclaration, PathBuf, Value)> {
     let mut all = Vec::new();
     for declared in events::all() {
         for (path, body) in samples(&declared, declared.event_type.major) {

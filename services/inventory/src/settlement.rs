@@ -55,7 +55,7 @@ async fn reserve_or_fail(tx: &mut Tx, order: Order<'_>, demand: Demand) -> Resul
     stock::reserve(tx, &demand).await?;
     let Order { cause, order_id, .. } = order;
     let reservation_id = tx.derive_id_for(cause, "reservation");
-    tx.publish_for(cause, &InventoryReserved { order_id, reservation_id, lines: demand.to_fact() })?;
+    tx.publish_for(cause, &InventoryReserved { order_id, reservation_id, lines: demand.to_stock_lines() })?;
     order.move_to(tx, &Reservation::Reserved(Held { reservation_id, demand })).await?;
     Ok(())
 }
@@ -72,6 +72,6 @@ async fn release(tx: &mut Tx, order: Order<'_>, held: Held) -> Result<Handled, F
     stock::release(tx, &demand).await?;
     order.move_to(tx, &Reservation::Released).await?;
     let Order { cause, order_id, .. } = order;
-    tx.publish_for(cause, &InventoryReleased { order_id, reservation_id, lines: demand.to_fact() })?;
+    tx.publish_for(cause, &InventoryReleased { order_id, reservation_id, lines: demand.to_stock_lines() })?;
     Ok(Handled::Compensated("release"))
 }

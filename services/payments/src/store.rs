@@ -31,23 +31,6 @@ pub async fn lock(connection: &mut PgConnection, order_id: Uuid) -> sqlx::Result
     row.map(PaymentRow::into_payment).transpose()
 }
 
-/// Records that an order was charged.
-///
-/// # Errors
-/// A unique violation when a concurrent transaction recorded a payment for the order: retry from a fresh read. Also when the
-/// statement fails.
-pub async fn insert_charged(connection: &mut PgConnection, order_id: Uuid, charge: &Charge) -> sqlx::Result<()> {
-    insert_decided(connection, order_id, Some(charge), None).await
-}
-
-/// Records a decline for an order that has no payment row yet.
-///
-/// # Errors
-/// Those of [`insert_charged`].
-pub async fn insert_declined(connection: &mut PgConnection, order_id: Uuid) -> sqlx::Result<()> {
-    insert_decided(connection, order_id, None, None).await
-}
-
 /// The account's state when the charge was decided. Only a capture reads it.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub(crate) struct AccountSeen {
@@ -94,7 +77,8 @@ pub(crate) async fn account_seen(connection: &mut PgConnection, order_id: Uuid) 
 /// Inserts a tombstone for an order that has no payment row yet.
 ///
 /// # Errors
-/// Those of [`insert_charged`].
+/// A unique violation when a concurrent transaction recorded a payment for the order: retry from a fresh read. Also when the
+/// statement fails.
 pub async fn insert_blocked(connection: &mut PgConnection, order_id: Uuid) -> sqlx::Result<()> {
     sqlx::query!("insert into payment (order_id, state) values ($1, 'blocked')", order_id).execute(connection).await?;
     Ok(())

@@ -156,7 +156,7 @@ fn fault(dice: &mut SeededRng, profile: Profile) -> Fault {
         101..=106 => {
             Fault::Clock { process, seconds: dice.pick(&[-HOURS, -300, 300, HOURS]), millis: dice.between(500, 12_000) }
         }
-        107 => Fault::FactsDeleted { facts: narrow(dice.between(1, 40)) },
+        107 => Fault::EventsDeleted { events: narrow(dice.between(1, 40)) },
         _ => Fault::WritesFail { millis: dice.between(500, 6_000) },
     }
 }

@@ -118,7 +118,7 @@ fn targeted_schedules(mutation: &str, profile: Profile) -> Vec<Schedule> {
         // A backlog with several events per key.
         "rows-shared" => vec![at(5, 0, Fault::BrokerKill { millis: 4_000 })],
         // No stream accepts an order's creation, and its cancellation follows.
-        "key-not-held-back" | "unknown-is-sent" => vec![at(5, 0, Fault::FirstFactsRefused { millis: 3_000 })],
+        "key-not-held-back" | "unknown-is-sent" => vec![at(5, 0, Fault::FirstEventsRefused { millis: 3_000 })],
         // The response is lost, so that the client retries.
         "key-ignored" => {
             let point = "api.after_commit_before_reply".to_owned();

@@ -203,7 +203,7 @@ fn stores(lists: &mut Lists) {
             "the disk of PostgreSQL is slow",
             Fault::DatabaseDiskSlow { service: Service::Payments, delay_millis: 300, millis: 5_000 },
         ),
-        ("single events are deleted", Fault::FactsDeleted { facts: 20 }),
+        ("single events are deleted", Fault::EventsDeleted { events: 20 }),
         ("the disk of the broker is slow", Fault::SlowDisk { delay_millis: 300, millis: 5_000 }),
         ("the disk of the broker is full", Fault::DiskFull { millis: 5_000 }),
         ("the disk of the broker fails", Fault::WritesFail { millis: 5_000 }),

@@ -5,7 +5,7 @@ mod schemas;
 use std::collections::BTreeMap;
 
 use fastrand::Rng;
-use meshctl::contracts::compatible::{losses, problems, unmet};
+use project::contracts::compatible::{losses, problems, unmet};
 use rig::{Project, checkout};
 use schemars::JsonSchema;
 use schemars::generate::SchemaSettings;

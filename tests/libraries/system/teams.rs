@@ -6,11 +6,11 @@
 use std::fs;
 use std::os::unix::fs::symlink;
 
-use meshctl::declaration::{Permissions, User};
-use meshctl::dev::servers::nats_users;
-use meshctl::permissions::user;
+use project::nats::{Permissions, User};
+use project::permissions::user;
 use rig::travel::OPERATOR;
 use rig::{Dev, Project, checkout};
+use sandbox::users::nats_users;
 use serde_json::Value;
 use testkit::{Nats, NatsOptions};
 

@@ -166,9 +166,7 @@ async fn a_cancelled_concert_refunds_orders_that_have_ended(tickets: &Tickets, o
 async fn a_subscriber_is_paused(tickets: &Tickets) -> String {
     tickets.dev.expect(0, "subscribers pause seats hold-seats --because stocktaking").await;
     let order = tickets.order("arena", 7).await;
-    // In JSON, a paused delivery is a parked dead letter.
-    let group = tickets.until_stuck(&[&order], "seats", "dead_letter").await;
-    assert_eq!(group["reason"], "paused", "{group}");
+    let group = tickets.until_stuck(&[&order], "seats", "paused").await;
     assert_eq!(group["subscriber"], "hold-seats", "{group}");
 
     tickets.dev.expect(0, "subscribers resume seats hold-seats").await;

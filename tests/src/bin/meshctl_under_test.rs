@@ -6,7 +6,7 @@ use clap::Parser;
 
 #[tokio::main]
 async fn main() -> ExitCode {
-    if let Some(code) = meshctl::relay::run_if_asked().await {
+    if let Some(code) = sidecar::run_if_asked().await {
         return code;
     }
     meshctl::outcome::exit_code(meshctl::cli::Cli::parse().run().await)

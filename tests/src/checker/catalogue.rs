@@ -19,7 +19,8 @@ pub struct Reaction {
 #[derive(Deserialize)]
 struct Entry {
     service: String,
-    facts: Vec<serde::de::IgnoredAny>,
+    #[serde(rename = "facts")]
+    events: Vec<serde::de::IgnoredAny>,
     reactions: Vec<Declared>,
 }
 
@@ -40,7 +41,7 @@ pub(super) fn read(directory: &Path) -> Result<Vec<Reaction>> {
         let path = file?.path();
         let entry: Entry = serde_json::from_slice(&std::fs::read(&path)?)
             .with_context(|| format!("read the catalogue entry {}", path.display()))?;
-        if entry.facts.is_empty() {
+        if entry.events.is_empty() {
             continue;
         }
         let service = entry.service;

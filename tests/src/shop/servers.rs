@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow};
 use futures_util::future::try_join_all;
-use meshctl::declaration::Declaration;
-use meshctl::project::accounts;
+use project::accounts;
+use project::nats::Declaration;
 use serde_json::{Value, json};
 use sqlx::{AssertSqlSafe, Connection, PgConnection};
 use tempfile::TempDir;

@@ -8,7 +8,7 @@ use anyhow::{Context, Result, ensure};
 use clap::Parser;
 use meshctl::cli::Cli;
 use meshctl::outcome::Outcome;
-use meshctl::permissions::OPERATOR;
+use project::permissions::OPERATOR;
 use sqlx::{AssertSqlSafe, Connection, PgConnection};
 use testkit::{Nats, Postgres};
 

@@ -28,18 +28,7 @@ const STREAM_DESCRIPTION: &str = "All facts of the mesh";
 const CONTRACTS: &str = "events/src/";
 
 /// The public names that still have an old word.
-const ALLOWED: [&str; 10] = [
-    "FactDeclaration",
-    "FactEntry",
-    "FactNode",
-    "Heard",
-    "fact",
-    "facts",
-    "given_up",
-    "same_fact",
-    "speaker",
-    "to_fact",
-];
+const ALLOWED: [&str; 2] = ["Heard", "given_up"];
 
 const HERE: &str = "xtask/src/tidy/vocabulary.rs";
 
@@ -135,7 +124,7 @@ mod tests {
 
     #[test]
     fn allowed_and_stored_names_may_stay() {
-        for text in ["fn same_fact() {}", "// The key `fact`.", "const KEY: &str = \"fact\";", "// A factor."] {
+        for text in ["fn given_up() {}", "// The key `fact`.", "const KEY: &str = \"fact\";", "// A factor."] {
             assert_eq!(found(text), [""; 0], "{text}");
         }
     }

@@ -134,7 +134,7 @@ pub(crate) fn released(folder: &ContractFolder) -> Vec<Finding> {
 /// Checks that revisions are numbered without gaps, identify themselves correctly, and are compatible.
 fn versions(folder: &ContractFolder) -> Vec<Finding> {
     let mut findings = Vec::new();
-    for (event, major) in folder.facts() {
+    for (event, major) in folder.events() {
         let revisions = folder.revisions(event, major);
         for (expected, file) in (1..).zip(&revisions) {
             if file.revision != expected {
@@ -158,9 +158,9 @@ fn versions(folder: &ContractFolder) -> Vec<Finding> {
 /// Checks that all major versions of an event have the same key, so that a consumer of two versions still gets per-key order.
 fn keys(folder: &ContractFolder) -> Vec<Finding> {
     let newest: Vec<&SchemaFile> =
-        folder.facts().into_iter().filter_map(|(event, major)| folder.newest(event, major)).collect();
+        folder.events().into_iter().filter_map(|(event, major)| folder.newest(event, major)).collect();
     let mut findings = Vec::new();
-    for (older, newer) in newest.iter().zip(newest.iter().skip(1)).filter(|(older, newer)| older.fact == newer.fact) {
+    for (older, newer) in newest.iter().zip(newest.iter().skip(1)).filter(|(older, newer)| older.event == newer.event) {
         let (before, now) = (&older.schema["x-event"]["key"], &newer.schema["x-event"]["key"]);
         if before != now {
             let detail = format!(
@@ -176,9 +176,9 @@ fn keys(folder: &ContractFolder) -> Vec<Finding> {
 
 /// Checks that a schema agrees with its path. Each finding comes with its JSON Pointer.
 fn identity(file: &SchemaFile) -> Vec<(String, Finding)> {
-    let id = format!("urn:mesh:schema:{}:{}:{}", file.fact, file.major, file.revision);
+    let id = format!("urn:mesh:schema:{}:{}:{}", file.event, file.major, file.revision);
     let event_type = file.type_name();
-    let publisher = file.fact.split('.').next().unwrap_or_default();
+    let publisher = file.event.split('.').next().unwrap_or_default();
     let mut findings = Vec::new();
     let mut add = |name: &str, detail| {
         findings.push((format!("/{}", name.replace('.', "/")), Finding::error("identity", &file.name, detail)));
@@ -217,7 +217,7 @@ fn identity(file: &SchemaFile) -> Vec<(String, Finding)> {
 fn declared(folder: &ContractFolder) -> Vec<Finding> {
     let mut findings = Vec::new();
     let mut named = BTreeSet::new();
-    for event in folder.catalogue.services.iter().flat_map(|entry| &entry.facts) {
+    for event in folder.catalogue.services.iter().flat_map(|entry| &entry.events) {
         let (name, major) = (event.event_type.qualified_name(), event.event_type.major);
         match folder.newest(&name, major) {
             None => findings.push(Finding::error(
@@ -236,8 +236,8 @@ fn declared(folder: &ContractFolder) -> Vec<Finding> {
     }
     if !folder.catalogue.services.is_empty() {
         let newest =
-            |event: &str, major: u16| folder.facts().iter().all(|(other, later)| *other != event || *later <= major);
-        for (event, major) in folder.facts() {
+            |event: &str, major: u16| folder.events().iter().all(|(other, later)| *other != event || *later <= major);
+        for (event, major) in folder.events() {
             if newest(event, major) && !named.contains(&(event.to_owned(), major)) {
                 let subject = format!("{event}.v{major}");
                 findings.push(Finding::error("undeclared", subject, "it has a schema, and no service declares it"));

@@ -12,12 +12,13 @@ use serde_json::Value;
 
 use super::compatible::codes_of;
 use crate::graph::Graph;
-use crate::graph::model::FactNode;
+use crate::graph::model::EventNode;
 
 /// The Markdown reference, as structured data.
 #[derive(Debug, Serialize)]
 pub(super) struct Page {
-    facts: Vec<EventDoc>,
+    #[serde(rename = "facts")]
+    events: Vec<EventDoc>,
 }
 
 /// The documentation of one event.
@@ -58,10 +59,10 @@ pub(super) fn page(folders: &[ContractFolder], roles: &Roles) -> Page {
     let services: Vec<ServiceEntry> = folders.iter().flat_map(|folder| folder.catalogue.services.clone()).collect();
     let graph = Graph::new(&Catalogue { services, flows: Vec::new() });
     let of = |folder: &ContractFolder| -> Vec<EventDoc> {
-        let newest = folder.facts().into_iter().filter_map(|(event, major)| folder.newest(event, major));
+        let newest = folder.events().into_iter().filter_map(|(event, major)| folder.newest(event, major));
         newest.map(|file| describe(file, &graph, roles, folders)).collect()
     };
-    Page { facts: folders.iter().flat_map(of).collect() }
+    Page { events: folders.iter().flat_map(of).collect() }
 }
 
 /// Builds the reference as an AsyncAPI document. Omits major versions that the catalogue no longer lists.
@@ -69,8 +70,8 @@ pub(super) fn asyncapi(title: &str, folders: &[ContractFolder]) -> Value {
     let services: Vec<ServiceEntry> = folders.iter().flat_map(|folder| folder.catalogue.services.clone()).collect();
     let mut schemas = Vec::new();
     for folder in folders {
-        let declared: Vec<_> = folder.catalogue.services.iter().flat_map(|entry| &entry.facts).collect();
-        for file in folder.facts().into_iter().filter_map(|(event, major)| folder.newest(event, major)) {
+        let declared: Vec<_> = folder.catalogue.services.iter().flat_map(|entry| &entry.events).collect();
+        for file in folder.events().into_iter().filter_map(|(event, major)| folder.newest(event, major)) {
             let event_type = file.type_name().parse().ok();
             let is_published =
                 |event_type: &_| declared.is_empty() || declared.iter().any(|it| it.event_type == *event_type);
@@ -81,20 +82,20 @@ pub(super) fn asyncapi(title: &str, folders: &[ContractFolder]) -> Value {
 }
 
 fn describe(file: &SchemaFile, graph: &Graph, roles: &Roles, folders: &[ContractFolder]) -> EventDoc {
-    let node: Option<&FactNode> = graph.fact(&file.fact);
+    let node: Option<&EventNode> = graph.event(&file.event);
     let name = |publisher: &crate::graph::model::Publisher| format!("{}/{}", publisher.service, publisher.name);
     let event_type = file.type_name();
     let members = fields(file, folders);
-    let marks = roles.marks().into_iter().filter(|(_, events)| events.contains(&file.fact));
+    let marks = roles.marks().into_iter().filter(|(_, events)| events.contains(&file.event));
     EventDoc {
-        name: display_name(&file.fact),
-        service: file.fact.split('.').next().unwrap_or_default().to_owned(),
+        name: display_name(&file.event),
+        service: file.event.split('.').next().unwrap_or_default().to_owned(),
         about: text(&file.schema, "description"),
         outcome: node.map(|node| node.outcome.clone()).unwrap_or_default(),
         marks: marks.map(|(mark, _)| mark).collect(),
         undone_by: node.and_then(|node| node.undone_by.clone()),
         key: text(&file.schema["x-event"], "key"),
-        said_by: graph.publishers_of(&file.fact).map(name).collect(),
+        said_by: graph.publishers_of(&file.event).map(name).collect(),
         heard_by: readers(&event_type, folders),
         revision: file.revision,
         event_type,
@@ -167,7 +168,7 @@ fn text(value: &Value, name: &str) -> String {
 impl fmt::Display for Page {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "# Events\n")?;
-        self.facts.iter().try_for_each(|event| write!(f, "{event}"))
+        self.events.iter().try_for_each(|event| write!(f, "{event}"))
     }
 }
 

@@ -59,7 +59,7 @@ pub(super) fn lock(files: &[ContractFiles], folders: &[ContractFolder], format: 
 }
 
 pub(super) fn run(schemas: &Schemas, folders: &[ContractFolder], format: Format) -> anyhow::Result<Outcome> {
-    let Some(event) = &schemas.fact else {
+    let Some(event) = &schemas.event else {
         format.print(&Rows(folders.iter().flat_map(rows).collect()))?;
         return Ok(Outcome::Yes);
     };
@@ -81,7 +81,7 @@ fn find<'a>(folders: &'a [ContractFolder], name: &str) -> Option<&'a Value> {
     let (event, major) = named.unwrap_or((name, None));
     let fits = |known: &&(&str, u16)| known.0 == event && major.is_none_or(|major| major == known.1);
     folders.iter().find_map(|folder| {
-        let events = folder.facts();
+        let events = folder.events();
         let (event, major) = events.iter().rev().find(fits)?;
         folder.newest(event, *major).map(|file| &file.schema)
     })
@@ -94,12 +94,12 @@ fn rows(folder: &ContractFolder) -> Vec<Row> {
         Some(Row {
             event_type: format!("{event}.v{major}"),
             revision: newest.revision,
-            samples: folder.samples.iter().filter(|sample| sample.fact == event && sample.major == major).count(),
+            samples: folder.samples.iter().filter(|sample| sample.event == event && sample.major == major).count(),
             members: members.collect(),
             path: newest.name.clone(),
         })
     };
-    folder.facts().into_iter().filter_map(row).collect()
+    folder.events().into_iter().filter_map(row).collect()
 }
 
 impl fmt::Display for Document {

@@ -108,7 +108,7 @@ fn pair(rule: &'static str, subject: &str) -> (&'static str, String) {
 #[test]
 fn our_own_contracts_may_be_released() {
     let folder = ContractFolder::read(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../../events")).unwrap();
-    assert!(folder.facts().len() >= 9 && folder.samples.len() >= 9 && folder.needs.len() >= 9, "all of it was read");
+    assert!(folder.events().len() >= 9 && folder.samples.len() >= 9 && folder.needs.len() >= 9, "all of it was read");
     let findings = check::all(&[folder]);
     let wrong: Vec<String> = findings.iter().filter(|finding| finding.is_error()).map(Finding::to_string).collect();
     assert_eq!(wrong, [""; 0]);

@@ -110,7 +110,7 @@ fn endless_cycles(graph: &Graph) -> Vec<Finding> {
     let finding = |cycle: &super::model::Cycle| {
         let detail = "these events cause each other, and no subscriber among them has an at_most_per_key that ends it; \
                       if one schedules the next round, declare its `publishes![..].recurring()`";
-        Finding::error("endless-cycle", cycle.facts.join(", "), detail)
+        Finding::error("endless-cycle", cycle.events.join(", "), detail)
     };
     endless.map(finding).collect()
 }
@@ -118,14 +118,14 @@ fn endless_cycles(graph: &Graph) -> Vec<Finding> {
 /// Events without a subscriber. Only a failure in an open flow needs one: any other may be published for other teams.
 fn unconsumed(graph: &Graph, roles: &Roles) -> Vec<Finding> {
     let mut findings = Vec::new();
-    for event in graph.facts.iter().filter(|event| graph.subscribers_of(&event.fact).next().is_none()) {
-        if event.is(OutcomeKind::End) || roles.rests.contains(&event.fact) || roles.after_end.contains(&event.fact) {
+    for event in graph.events.iter().filter(|event| graph.subscribers_of(&event.name).next().is_none()) {
+        if event.is(OutcomeKind::End) || roles.rests.contains(&event.name) || roles.after_end.contains(&event.name) {
             continue;
         }
         if event.is(OutcomeKind::Failure) {
-            findings.push(Finding::error("unheard-failure", &event.fact, "this failure event has no subscriber"));
+            findings.push(Finding::error("unheard-failure", &event.name, "this failure event has no subscriber"));
         } else if !event.is(OutcomeKind::Undo) {
-            findings.push(Finding::warning("unheard-fact", &event.fact, "no service here subscribes to it"));
+            findings.push(Finding::warning("unheard-fact", &event.name, "no service here subscribes to it"));
         }
     }
     findings
@@ -135,18 +135,18 @@ fn unconsumed(graph: &Graph, roles: &Roles) -> Vec<Finding> {
 fn unpublished(graph: &Graph) -> Vec<Finding> {
     let mut findings = Vec::new();
     let edges = graph.edges();
-    let actions = graph.speakers.iter().filter(|publisher| publisher.on.is_none());
+    let actions = graph.publishers.iter().filter(|publisher| publisher.on.is_none());
     let roots: Vec<&str> = actions.flat_map(|publisher| publisher.emits.iter().map(String::as_str)).collect();
     let is_published =
         |event: &str| roots.contains(&event) || roots.iter().any(|root| reachable(root, &edges).contains(event));
-    for event in &graph.facts {
-        if graph.publishers_of(&event.fact).next().is_none() {
-            findings.push(Finding::error("unsaid-fact", &event.fact, "it is declared, and nothing publishes it"));
+    for event in &graph.events {
+        if graph.publishers_of(&event.name).next().is_none() {
+            findings.push(Finding::error("unsaid-fact", &event.name, "it is declared, and nothing publishes it"));
         }
     }
-    for subscriber in &graph.speakers {
+    for subscriber in &graph.publishers {
         let Some(on) = &subscriber.on else { continue };
-        if graph.fact(on).is_some() && !is_published(on) {
+        if graph.event(on).is_some() && !is_published(on) {
             let detail = format!("no request or timer leads to {}, so it never runs", display_name(on));
             findings.push(Finding::error(
                 "unfed-subscriber",
@@ -179,11 +179,11 @@ fn recurs(graph: &Graph, events: &BTreeSet<&str>) -> bool {
 fn unending(graph: &Graph, roles: &Roles) -> Vec<Finding> {
     let mut findings = Vec::new();
     let edges = graph.edges_in_flow();
-    let marked = graph.facts.iter().filter(|event| event.is(OutcomeKind::End)).map(|event| &event.fact);
+    let marked = graph.events.iter().filter(|event| event.is(OutcomeKind::End)).map(|event| &event.name);
     let ends: BTreeSet<&String> = marked.chain(graph.flows.iter().flat_map(|flow| &flow.terminal)).collect();
-    for entry in graph.facts.iter().filter(|event| event.is(OutcomeKind::Entry)) {
-        let has_steps = graph.flows.iter().any(|flow| flow.entry == entry.fact && !flow.steps.is_empty());
-        let reached = following(graph, &edges, &entry.fact);
+    for entry in graph.events.iter().filter(|event| event.is(OutcomeKind::Entry)) {
+        let has_steps = graph.flows.iter().any(|flow| flow.entry == entry.name && !flow.steps.is_empty());
+        let reached = following(graph, &edges, &entry.name);
         let settles = ends.iter().copied().chain(&roles.rests).any(|event| reached.contains(event.as_str()));
         // Without any end, the flow's other services are probably another team's.
         if ends.is_empty() || has_steps || settles || recurs(graph, &reached) {
@@ -191,7 +191,7 @@ fn unending(graph: &Graph, roles: &Roles) -> Vec<Finding> {
         }
         let detail = "no subscriber leads from it to an end: if its flow waits for a request, mark the event at which \
                       it waits with `rests`";
-        findings.push(Finding::warning("no-end", &entry.fact, detail));
+        findings.push(Finding::warning("no-end", &entry.name, detail));
     }
     findings
 }
@@ -223,7 +223,7 @@ fn flows(graph: &Graph) -> Vec<Finding> {
             let triggers: BTreeSet<&str> = openers.flat_map(|event| following(graph, &edges, event)).collect();
             let is_trigger = |event: &String| triggers.contains(event.as_str()) || requested.contains(event.as_str());
             let settles = |emits: &[String]| emits.iter().any(|emitted| step.expect.contains(emitted));
-            let able = graph.speakers.iter().filter(|publisher| publisher.service == step.owner);
+            let able = graph.publishers.iter().filter(|publisher| publisher.service == step.owner);
             let mut able = able.filter(|publisher| publisher.on.as_ref().is_none_or(is_trigger));
             if !able.any(|publisher| settles(&publisher.emits)) {
                 let detail = format!(

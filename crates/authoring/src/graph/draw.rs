@@ -6,18 +6,18 @@ use contracts::OutcomeKind;
 use contracts::catalogue::Reaction;
 use flows::display_name;
 
-use super::model::{FactNode, Graph, Publisher};
+use super::model::{EventNode, Graph, Publisher};
 
 /// Renders a Mermaid flowchart: services as boxes, events as ovals, and subscribers, requests and timers as rectangles.
 pub(super) fn mermaid(graph: &Graph) -> String {
     let mut out = String::from("flowchart LR\n");
     for service in services(graph) {
         let _ = writeln!(out, "  subgraph {}[{service}]", id("service", service));
-        for publisher in graph.speakers.iter().filter(|publisher| publisher.service == service) {
+        for publisher in graph.publishers.iter().filter(|publisher| publisher.service == service) {
             let _ = writeln!(out, "    {}[\"{}\"]", publisher_id(publisher), publisher.name);
         }
-        for event in graph.facts.iter().filter(|event| event.service == service) {
-            let _ = writeln!(out, "    {}([\"{}\"])", id("fact", &event.fact), display_name(&event.fact));
+        for event in graph.events.iter().filter(|event| event.service == service) {
+            let _ = writeln!(out, "    {}([\"{}\"])", id("fact", &event.name), display_name(&event.name));
         }
         let _ = writeln!(out, "  end");
     }
@@ -28,7 +28,7 @@ pub(super) fn mermaid(graph: &Graph) -> String {
     }
     for (name, style, role) in CLASSES {
         let events: Vec<String> =
-            graph.facts.iter().filter(|event| event.is(role)).map(|event| id("fact", &event.fact)).collect();
+            graph.events.iter().filter(|event| event.is(role)).map(|event| id("fact", &event.name)).collect();
         if !events.is_empty() {
             let _ = writeln!(out, "  classDef {name} {style}\n  class {} {name}", events.join(","));
         }
@@ -48,15 +48,15 @@ pub(super) fn dot(graph: &Graph) -> String {
     let mut out = String::from("digraph mesh {\n  rankdir=LR;\n  node [fontname=\"sans-serif\"];\n");
     for service in services(graph) {
         let _ = writeln!(out, "  subgraph \"cluster_{service}\" {{\n    label=\"{service}\";");
-        for publisher in graph.speakers.iter().filter(|publisher| publisher.service == service) {
+        for publisher in graph.publishers.iter().filter(|publisher| publisher.service == service) {
             let _ = writeln!(out, "    {} [shape=box, label=\"{}\"];", publisher_id(publisher), publisher.name);
         }
-        for event in graph.facts.iter().filter(|event| event.service == service) {
+        for event in graph.events.iter().filter(|event| event.service == service) {
             let _ = writeln!(
                 out,
                 "    {} [label=\"{}\"{}];",
-                id("fact", &event.fact),
-                display_name(&event.fact),
+                id("fact", &event.name),
+                display_name(&event.name),
                 dot_style(event)
             );
         }
@@ -70,7 +70,7 @@ pub(super) fn dot(graph: &Graph) -> String {
     out
 }
 
-fn dot_style(event: &FactNode) -> &'static str {
+fn dot_style(event: &EventNode) -> &'static str {
     if event.is(OutcomeKind::Failure) {
         ", style=dashed"
     } else if event.is(OutcomeKind::End) {
@@ -90,7 +90,7 @@ fn arrows(graph: &Graph) -> Vec<(String, String, Option<u32>)> {
         let published = publisher.emits.iter().map(|event| (me.clone(), id("fact", event), publisher.at_most_per_key));
         consumed.chain(published).collect()
     };
-    graph.speakers.iter().flat_map(of).collect()
+    graph.publishers.iter().flat_map(of).collect()
 }
 
 /// Describes a subscriber's `at_most_per_key`.
@@ -101,8 +101,11 @@ pub(super) fn bound_label(times: u32) -> String {
 /// The services in the order of the catalogue.
 pub(super) fn services(graph: &Graph) -> Vec<&str> {
     let mut names: Vec<&str> = Vec::new();
-    let all =
-        graph.facts.iter().map(|event| &event.service).chain(graph.speakers.iter().map(|publisher| &publisher.service));
+    let all = graph
+        .events
+        .iter()
+        .map(|event| &event.service)
+        .chain(graph.publishers.iter().map(|publisher| &publisher.service));
     for service in all {
         if !names.contains(&service.as_str()) {
             names.push(service);

@@ -13,9 +13,11 @@ use super::paths::{Edges, components};
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct Graph {
     /// Every declared event, service by service.
-    pub facts: Vec<FactNode>,
+    #[serde(rename = "facts")]
+    pub events: Vec<EventNode>,
     /// Everything that publishes or subscribes: subscribers, requests and timers.
-    pub speakers: Vec<Publisher>,
+    #[serde(rename = "speakers")]
+    pub publishers: Vec<Publisher>,
     /// The groups of events that cause each other.
     pub cycles: Vec<Cycle>,
     /// The declared flows.
@@ -24,9 +26,10 @@ pub struct Graph {
 
 /// An event.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct FactNode {
+pub struct EventNode {
     /// `<domain>.<event>`.
-    pub fact: String,
+    #[serde(rename = "fact")]
+    pub name: String,
     /// The service that publishes it.
     pub service: String,
     /// The published major versions.
@@ -55,14 +58,12 @@ pub struct Publisher {
     pub at_most_per_key: Option<u32>,
 }
 
-#[doc(hidden)]
-pub use Publisher as Speaker;
-
 /// A set of events that all lead to each other.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Cycle {
     /// The events, sorted.
-    pub facts: Vec<String>,
+    #[serde(rename = "facts")]
+    pub events: Vec<String>,
     /// The bounded reactions that end the cycle; empty if there are none.
     pub ended_by: Vec<Bound>,
     /// Whether the cycle is no loop: removing the bounded and the recurring reactions, and the links to new flows,
@@ -78,7 +79,8 @@ pub struct Bound {
     /// The subscriber's name.
     pub subscriber: String,
     /// The events of the cycle that it publishes a limited number of times.
-    pub facts: Vec<String>,
+    #[serde(rename = "facts")]
+    pub events: Vec<String>,
     /// The maximum number of times for one key.
     pub at_most_per_key: u32,
 }
@@ -87,8 +89,8 @@ impl Graph {
     /// The graph of a catalogue.
     pub fn new(catalogue: &Catalogue) -> Self {
         let mut graph = Self {
-            facts: facts(catalogue),
-            speakers: publishers(catalogue),
+            events: nodes(catalogue),
+            publishers: publishers(catalogue),
             cycles: Vec::new(),
             flows: catalogue.flows.clone(),
         };
@@ -97,33 +99,23 @@ impl Graph {
     }
 
     /// The event of this name, `<domain>.<event>`.
-    pub fn fact(&self, name: &str) -> Option<&FactNode> {
-        self.facts.iter().find(|event| event.fact == name)
+    pub fn event(&self, name: &str) -> Option<&EventNode> {
+        self.events.iter().find(|event| event.name == name)
     }
 
     /// The publishers of this event.
     pub fn publishers_of<'a>(&'a self, event: &'a str) -> impl Iterator<Item = &'a Publisher> {
-        self.speakers.iter().filter(move |publisher| publisher.emits.iter().any(|emitted| emitted == event))
+        self.publishers.iter().filter(move |publisher| publisher.emits.iter().any(|emitted| emitted == event))
     }
 
     /// The subscribers of this event.
     pub fn subscribers_of<'a>(&'a self, event: &'a str) -> impl Iterator<Item = &'a Publisher> {
-        self.speakers.iter().filter(move |publisher| publisher.on.as_deref() == Some(event))
-    }
-
-    #[doc(hidden)]
-    pub fn saying<'a>(&'a self, event: &'a str) -> impl Iterator<Item = &'a Publisher> {
-        self.publishers_of(event)
-    }
-
-    #[doc(hidden)]
-    pub fn hearing<'a>(&'a self, event: &'a str) -> impl Iterator<Item = &'a Publisher> {
-        self.subscribers_of(event)
+        self.publishers.iter().filter(move |publisher| publisher.on.as_deref() == Some(event))
     }
 
     /// The edges from each event to the events that it may cause.
     pub(super) fn edges(&self) -> Edges<'_> {
-        edges(&self.speakers, |_| true)
+        edges(&self.publishers, |_| true)
     }
 
     /// Like [`Self::edges`], within one flow.
@@ -142,7 +134,7 @@ impl Graph {
 
     /// The events with which a request, a timer or an operator may continue a flow, whichever it is.
     pub(super) fn continuations(&self) -> impl Iterator<Item = &str> {
-        let actions = self.speakers.iter().filter(|publisher| publisher.on.is_none());
+        let actions = self.publishers.iter().filter(|publisher| publisher.on.is_none());
         actions.flat_map(|action| &action.emits).map(String::as_str).filter(|event| !self.is_entry(event))
     }
 
@@ -155,28 +147,28 @@ impl Graph {
     }
 
     pub(super) fn is_entry(&self, event: &str) -> bool {
-        self.fact(event).is_some_and(|event| event.is(OutcomeKind::Entry))
+        self.event(event).is_some_and(|event| event.is(OutcomeKind::Entry))
     }
 }
 
-impl FactNode {
+impl EventNode {
     /// Whether the event has this role.
     pub fn is(&self, part: OutcomeKind) -> bool {
         self.outcome.contains(&part)
     }
 }
 
-fn facts(catalogue: &Catalogue) -> Vec<FactNode> {
-    let mut nodes: Vec<FactNode> = Vec::new();
+fn nodes(catalogue: &Catalogue) -> Vec<EventNode> {
+    let mut nodes: Vec<EventNode> = Vec::new();
     for entry in &catalogue.services {
-        for declared in &entry.facts {
+        for declared in &entry.events {
             let name = declared.event_type.qualified_name();
-            if let Some(known) = nodes.iter_mut().find(|node| node.fact == name && node.service == entry.service) {
+            if let Some(known) = nodes.iter_mut().find(|node| node.name == name && node.service == entry.service) {
                 known.majors.push(declared.event_type.major);
                 continue;
             }
-            nodes.push(FactNode {
-                fact: name,
+            nodes.push(EventNode {
+                name: name,
                 service: entry.service.clone(),
                 majors: vec![declared.event_type.major],
                 outcome: declared.outcome.clone(),
@@ -219,13 +211,13 @@ fn edges(publishers: &[Publisher], keep: impl Fn(&Publisher) -> bool) -> Edges<'
 }
 
 fn cycles(graph: &Graph) -> Vec<Cycle> {
-    let publishers = &graph.speakers;
+    let publishers = &graph.publishers;
     let unbounded = edges(publishers, |publisher| publisher.at_most_per_key.is_none());
     let unbounded = components(&graph.without_links(unbounded));
     let cycle = |events: Vec<&str>| Cycle {
         ended_by: publishers.iter().filter_map(|publisher| bound(publisher, &events)).collect(),
         ends: !unbounded.iter().any(|rest| rest.iter().any(|event| events.contains(event))),
-        facts: events.into_iter().map(str::to_owned).collect(),
+        events: events.into_iter().map(str::to_owned).collect(),
     };
     components(&graph.edges()).into_iter().map(cycle).collect()
 }
@@ -237,7 +229,7 @@ fn bound(publisher: &Publisher, cycle: &[&str]) -> Option<Bound> {
     (within(publisher.on.as_deref()?) && !events.is_empty()).then(|| Bound {
         service: publisher.service.clone(),
         subscriber: publisher.name.clone(),
-        facts: events,
+        events,
         at_most_per_key,
     })
 }

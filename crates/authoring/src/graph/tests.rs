@@ -19,7 +19,7 @@ fn catalogue(services: Vec<Value>) -> Catalogue {
     Catalogue { services: services.into_iter().map(entry).collect(), flows: Vec::new() }
 }
 
-fn fact(name: &str, outcome: &[&str]) -> Value {
+fn event(name: &str, outcome: &[&str]) -> Value {
     json!({ "type": format!("{name}.v1"), "revision": 1, "outcome": outcome })
 }
 
@@ -37,8 +37,8 @@ fn parcels() -> Value {
         "service": "parcels",
         "facts": [
             { "type": "parcels.booked.v1", "revision": 1, "outcome": ["entry", "effect"], "undone_by": "parcels.withdrawn" },
-            fact("parcels.withdrawn", &["undo", "end"]),
-            fact("parcels.delivered", &["end"]),
+            event("parcels.withdrawn", &["undo", "end"]),
+            event("parcels.delivered", &["end"]),
         ],
         "actions": [{ "name": "book", "emits": ["parcels.booked"] }],
         "reactions": [
@@ -51,7 +51,7 @@ fn parcels() -> Value {
 fn carrier() -> Value {
     json!({
         "service": "carrier",
-        "facts": [fact("carrier.taken", &["note"]), fact("carrier.refused", &["failure"])],
+        "facts": [event("carrier.taken", &["note"]), event("carrier.refused", &["failure"])],
         "reactions": [on("take", "parcels.booked", &["carrier.taken", "carrier.refused"])],
     })
 }
@@ -71,9 +71,9 @@ fn the_shop_is_sound_and_its_one_cycle_ends() {
     assert_eq!(wrong(&shop), []);
     let graph = Graph::new(&shop);
     let [cycle] = &graph.cycles[..] else { panic!("{:?}", graph.cycles) };
-    assert_eq!(cycle.facts, ["orders.order_cancelled", "payments.refund_issued"]);
+    assert_eq!(cycle.events, ["orders.order_cancelled", "payments.refund_issued"]);
     assert!(cycle.ends);
-    let ended: Vec<_> = cycle.ended_by.iter().map(|bound| (bound.subscriber.as_str(), &bound.facts[..])).collect();
+    let ended: Vec<_> = cycle.ended_by.iter().map(|bound| (bound.subscriber.as_str(), &bound.events[..])).collect();
     assert_eq!(
         ended,
         [
@@ -166,7 +166,7 @@ fn an_event_for_other_teams_is_a_warning() {
     for roles in [&[][..], &["note"], &["entry"]] {
         let prices = json!({
             "service": "prices",
-            "facts": [fact("prices.changed", roles)],
+            "facts": [event("prices.changed", roles)],
             "actions": [{ "name": "change", "emits": ["prices.changed"] }],
             "reactions": [],
         });
@@ -210,8 +210,8 @@ fn an_effect_must_name_a_declared_undo_event() {
 fn an_effect_whose_undo_cannot_be_reached_from_a_later_failure_is_found() {
     let customs = json!({
         "service": "customs",
-        "facts": [effect("customs.declared", "customs.revoked"), fact("customs.revoked", &["undo"]),
-                  fact("customs.rejected", &["failure"])],
+        "facts": [effect("customs.declared", "customs.revoked"), event("customs.revoked", &["undo"]),
+                  event("customs.rejected", &["failure"])],
         "actions": [{ "name": "revoke", "emits": ["customs.revoked"] }],
         "reactions": [on("declare", "carrier.taken", &["customs.declared"]),
                       on("inspect", "customs.declared", &["customs.rejected"])],
@@ -238,7 +238,7 @@ fn a_failure_that_leads_to_no_end_is_found() {
 fn unknown_foreign_and_duplicate_names_are_found() {
     let stranger = json!({
         "service": "stranger",
-        "facts": [fact("parcels.booked", &["note"])],
+        "facts": [event("parcels.booked", &["note"])],
         "reactions": [on("a", "parcels.gone", &[]), on("b", "carrier.taken", &["parcels.delivered", "stranger.nothing"]),
                       { "subscriber": "c", "on": "carrier.taken", "majors": [1, 2], "emits": [] },
                       on("c", "carrier.taken", &[])],
@@ -286,7 +286,7 @@ fn a_step_may_be_completed_through_a_scheduled_event_and_names_only_declared_one
     for (requested, reactions) in [by_subscriber, by_request] {
         let mut rooms = catalogue(vec![json!({
             "service": "rooms",
-            "facts": [fact(held, &["entry"]), fact(expired, &["note"]), fact(released, &["end"])],
+            "facts": [event(held, &["entry"]), event(expired, &["note"]), event(released, &["end"])],
             "actions": [{ "name": "hold", "emits": requested }],
             "reactions": reactions,
         })]);

@@ -9,16 +9,16 @@ use flows::display_name;
 
 use super::check::Finding;
 use super::draw::{bound_label, services};
-use super::model::{Bound, Cycle, FactNode, Graph, Publisher};
+use super::model::{Bound, Cycle, EventNode, Graph, Publisher};
 
 impl fmt::Display for Graph {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for service in services(self) {
             writeln!(f, "{service}")?;
             let rows: Vec<[String; 3]> =
-                self.speakers.iter().filter(|publisher| publisher.service == service).map(row).collect();
+                self.publishers.iter().filter(|publisher| publisher.service == service).map(row).collect();
             f.write_str(&table("  ", rows))?;
-            for event in self.facts.iter().filter(|event| event.service == service) {
+            for event in self.events.iter().filter(|event| event.service == service) {
                 writeln!(f, "  {}", about(self, event))?;
             }
             writeln!(f)?;
@@ -44,7 +44,7 @@ fn row(publisher: &Publisher) -> [String; 3] {
 }
 
 /// Describes an event: its roles, its undo event and its subscribers.
-fn about(graph: &Graph, event: &FactNode) -> String {
+fn about(graph: &Graph, event: &EventNode) -> String {
     let mut parts: Vec<String> = event.outcome.iter().map(|role| word(*role).to_owned()).collect();
     parts.extend(event.undone_by.iter().map(|undo| format!("undone by {}", display_name(undo))));
     if let [_, _, ..] = event.majors[..] {
@@ -52,11 +52,11 @@ fn about(graph: &Graph, event: &FactNode) -> String {
         parts.push(format!("published as {}", majors.join("+")));
     }
     let subscribers: Vec<String> = graph
-        .subscribers_of(&event.fact)
+        .subscribers_of(&event.name)
         .map(|subscriber| format!("{}/{}", subscriber.service, subscriber.name))
         .collect();
     let consumers = if subscribers.is_empty() { "nobody".to_owned() } else { subscribers.join(", ") };
-    format!("{} ({}), consumed by {consumers}", display_name(&event.fact), parts.join(", "))
+    format!("{} ({}), consumed by {consumers}", display_name(&event.name), parts.join(", "))
 }
 
 /// The name of an event role, as in the catalogue.
@@ -74,7 +74,7 @@ pub(crate) fn word(role: OutcomeKind) -> &'static str {
 /// Writes each cycle with the bounds that end it.
 pub(super) fn cycles(f: &mut fmt::Formatter<'_>, cycles: &[Cycle]) -> fmt::Result {
     for cycle in cycles {
-        let events: Vec<String> = cycle.facts.iter().map(|event| display_name(event)).collect();
+        let events: Vec<String> = cycle.events.iter().map(|event| display_name(event)).collect();
         let bounds: Vec<String> = cycle.ended_by.iter().map(bound).collect();
         let ended = if !cycle.ends {
             "nothing ends it".to_owned()
@@ -91,7 +91,7 @@ pub(super) fn cycles(f: &mut fmt::Formatter<'_>, cycles: &[Cycle]) -> fmt::Resul
 }
 
 fn bound(bound: &Bound) -> String {
-    let published: Vec<String> = bound.facts.iter().map(|event| display_name(event)).collect();
+    let published: Vec<String> = bound.events.iter().map(|event| display_name(event)).collect();
     let source = format!("{} of {}/{}", published.join(", "), bound.service, bound.subscriber);
     match bound.at_most_per_key {
         Reaction::RECURRING => source,

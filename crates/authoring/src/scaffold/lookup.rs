@@ -6,7 +6,7 @@ use clap::Args;
 use cli_base::json::{json_files, read_json};
 use cli_base::outcome::Failure;
 use cli_base::output::say;
-use contracts::catalogue::FactEntry;
+use contracts::catalogue::EventEntry;
 use envelope::EventType;
 use heck::ToSnakeCase;
 use project::Project;
@@ -86,7 +86,7 @@ impl Source {
         versions::consumable(&if named.is_empty() { ContractFiles::pulled(project)? } else { named })
     }
 
-    fn find_foreign(&self, project: &Project, own: &[FactEntry]) -> anyhow::Result<FoundEvent> {
+    fn find_foreign(&self, project: &Project, own: &[EventEntry]) -> anyhow::Result<FoundEvent> {
         let foreign = self.foreign(project)?;
         if let Some((event_type, version)) = self.choose(foreign.iter().map(|found| (found.0, found)))? {
             return Ok(FoundEvent { event_type: event_type.clone(), schema: version.schema.clone(), sample: None });
@@ -142,15 +142,15 @@ fn listed<'a>(events: impl Iterator<Item = &'a EventType>) -> String {
 }
 
 /// Every major version of every event in the project's catalogue.
-pub(super) fn published(project: &Project) -> anyhow::Result<Vec<FactEntry>> {
-    Ok(project.catalogue()?.services.into_iter().flat_map(|entry| entry.facts).collect())
+pub(super) fn published(project: &Project) -> anyhow::Result<Vec<EventEntry>> {
+    Ok(project.catalogue()?.services.into_iter().flat_map(|entry| entry.events).collect())
 }
 
 /// The folder with an event's schemas and samples.
-fn folder(project: &Project, event: &FactEntry) -> PathBuf {
+fn folder(project: &Project, event: &EventEntry) -> PathBuf {
     project.contracts.join(format!("schemas/{}/v{}", event.event_type.qualified_name(), event.event_type.major))
 }
 
-pub(super) fn schema(project: &Project, event: &FactEntry) -> anyhow::Result<Value> {
+pub(super) fn schema(project: &Project, event: &EventEntry) -> anyhow::Result<Value> {
     read_json(&folder(project, event).join(format!("r{}.schema.json", event.revision)))
 }

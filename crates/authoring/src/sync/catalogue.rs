@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use cli_base::outcome::Failure;
 use contracts::Roles;
-use contracts::catalogue::{Action, FactEntry, Reaction, ServiceEntry};
+use contracts::catalogue::{Action, EventEntry, Reaction, ServiceEntry};
 use contracts::description::{ServiceDescription, SubscriberDescription};
 use envelope::EventType;
 use project::Project;
@@ -69,7 +69,7 @@ fn entry(
         actions.extend(before.actions.iter().filter(|action| is_request(action)).cloned());
     }
     keep_order(&mut actions, &before.actions, |action| action.name.clone());
-    let mut entry = ServiceEntry { service: name.clone(), facts: Vec::new(), actions, reactions, needs: before.needs };
+    let mut entry = ServiceEntry { service: name.clone(), events: Vec::new(), actions, reactions, needs: before.needs };
 
     for event in &service.events {
         let event_type = &event.entry.event_type;
@@ -80,17 +80,17 @@ fn entry(
              or remove it from `publishes![]`"
         );
         anyhow::ensure!(
-            entry.facts.iter().all(|other| other.event_type != *event_type),
+            entry.events.iter().all(|other| other.event_type != *event_type),
             "two Rust types of {name} are both {event_type}: give one another `name`"
         );
-        entry.facts.push(event.entry.clone());
+        entry.events.push(event.entry.clone());
     }
-    for written in &before.facts {
+    for written in &before.events {
         if is_hand_written(plan, project, service, &entry, written)? {
-            entry.facts.push(written.clone());
+            entry.events.push(written.clone());
         }
     }
-    keep_order(&mut entry.facts, &before.facts, |event| event.event_type.clone());
+    keep_order(&mut entry.events, &before.events, |event| event.event_type.clone());
     Ok(entry)
 }
 
@@ -100,7 +100,7 @@ fn is_hand_written(
     project: &Project,
     service: &ServiceDescription,
     entry: &ServiceEntry,
-    event: &FactEntry,
+    event: &EventEntry,
 ) -> anyhow::Result<bool> {
     if service.events.iter().any(|described| described.entry.event_type.same_event(&event.event_type)) {
         return Ok(false);
@@ -113,7 +113,7 @@ fn is_hand_written(
 }
 
 fn reaction(subscriber: &SubscriberDescription, before: &ServiceEntry) -> anyhow::Result<Reaction> {
-    let event_type: EventType = subscriber.hears.parse()?;
+    let event_type: EventType = subscriber.consumes.parse()?;
     let written = before.reactions.iter().find(|reaction| reaction.subscriber == subscriber.name);
     let (emits, at_most_per_key) = match (&subscriber.publishes, written) {
         (Some(emits), _) => (emits.clone(), subscriber.at_most_per_key),

@@ -121,7 +121,7 @@ fn of_code(service: &ServiceDescription, schemas: &Schemas) -> anyhow::Result<Ha
         handlers.entry(action.name.clone()).and_modify(|handler| handler.publishes.extend(action.emits.clone()));
     }
     for subscriber in &service.subscribers {
-        let event: EventType = subscriber.hears.parse()?;
+        let event: EventType = subscriber.consumes.parse()?;
         let event_key = schemas.get(&event).and_then(|schema| schema["x-event"]["key"].as_str());
         let handler = Handler {
             on: event.qualified_name(),

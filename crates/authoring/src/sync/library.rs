@@ -59,7 +59,7 @@ pub(super) async fn describe_all<'a>(
             return all_or_errors(project, answers);
         }
         let (_, mut folder) = Plan::new(&project.root).schemas(project)?;
-        folder.schemas.retain(|file| !redrafted.contains(&file.fact));
+        folder.schemas.retain(|file| !redrafted.contains(&file.event));
         for package in packages(std::mem::take(&mut asked)) {
             answers.extend(ask_package(&package, build, &folder).await);
         }

@@ -54,8 +54,8 @@ fn mistake(
     is_described: impl Fn(&str) -> bool,
 ) -> Option<(String, String)> {
     // Rust code that lists no event may predate `publishes![]`.
-    let publishers = entries.iter().filter(|entry| is_described(&entry.service) && !entry.facts.is_empty());
-    let types = || publishers.clone().flat_map(|entry| &entry.facts).map(|event| &event.event_type);
+    let publishers = entries.iter().filter(|entry| is_described(&entry.service) && !entry.events.is_empty());
+    let types = || publishers.clone().flat_map(|entry| &entry.events).map(|event| &event.event_type);
     let unknown = |name: &String, known: &BTreeSet<String>| {
         let prefix = format!("{}.", name.split('.').next()?);
         let of_domain = || known.iter().map(String::as_str).filter(|known| known.starts_with(&prefix));

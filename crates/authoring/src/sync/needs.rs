@@ -64,8 +64,8 @@ pub(super) fn is_generated(need: &Value) -> bool {
 fn needs(service: &ServiceDescription, schemas: &Schemas) -> anyhow::Result<BTreeMap<String, Option<Value>>> {
     let mut needs: BTreeMap<String, Option<Value>> = BTreeMap::new();
     for subscriber in &service.subscribers {
-        let event_type: EventType = subscriber.hears.parse()?;
-        let need = needs.entry(subscriber.hears.clone()).or_default();
+        let event_type: EventType = subscriber.consumes.parse()?;
+        let need = needs.entry(subscriber.consumes.clone()).or_default();
         if let Some(schema) = subscriber.reads.as_ref().or_else(|| schemas.get(&event_type)) {
             add_shape(need.get_or_insert_with(|| Map::new().into()), schema);
         }

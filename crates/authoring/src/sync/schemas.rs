@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use cli_base::outcome::Failure;
-use contracts::catalogue::{FactEntry, ServiceEntry};
+use contracts::catalogue::{EventEntry, ServiceEntry};
 use contracts::contract::never_null;
 use contracts::description::{EventDescription, ServiceDescription};
 use envelope::EventType;
@@ -71,7 +71,7 @@ pub(super) fn lock_left_open(
     let entries = plan.contracts(project)?.catalogue()?.services;
     let is_generated = |name: &str| services.iter().any(|it| it.service == name) && !is_hand_written(project, name);
     for entry in entries.iter().filter(|entry| is_generated(&entry.service)) {
-        for event in entry.facts.iter().filter(|event| is_published(entry, &event.event_type.qualified_name())) {
+        for event in entry.events.iter().filter(|event| is_published(entry, &event.event_type.qualified_name())) {
             enter(plan, &root, &mut lock, file(&event.event_type, event.revision))?;
         }
     }
@@ -172,7 +172,7 @@ fn unlock(plan: &mut Plan, project: &Project, event: &str) -> anyhow::Result<()>
 /// The schemas that the catalogue names, hand-written ones included.
 pub(super) fn published(plan: &Plan, project: &Project, entries: &[ServiceEntry]) -> anyhow::Result<Schemas> {
     let mut schemas = Schemas::new();
-    for event in entries.iter().flat_map(|entry| &entry.facts) {
+    for event in entries.iter().flat_map(|entry| &entry.events) {
         let path = project.contracts.join("schemas").join(file(&event.event_type, event.revision));
         schemas.extend(read(plan, &path)?.map(|schema| (event.event_type.clone(), schema)));
     }
@@ -211,7 +211,7 @@ fn check_revision(
     event: &EventDescription,
     syntax: &Syntax,
 ) -> anyhow::Result<()> {
-    let FactEntry { event_type, revision, .. } = &event.entry;
+    let EventEntry { event_type, revision, .. } = &event.entry;
     let newest = (1..u16::MAX).take_while(|revision| root_has(plan, root, event_type, *revision)).last().unwrap_or(0);
     anyhow::ensure!(
         *revision <= newest + 1,
@@ -236,7 +236,7 @@ fn root_has(plan: &Plan, root: &Path, event_type: &EventType, revision: u16) -> 
 }
 
 fn schema(plan: &mut Plan, root: &Path, lock: &Lock, event: &EventDescription, syntax: &Syntax) -> anyhow::Result<()> {
-    let FactEntry { event_type, revision, .. } = &event.entry;
+    let EventEntry { event_type, revision, .. } = &event.entry;
     let name = file(event_type, *revision);
     let written = read(plan, &root.join(&name))?;
     if written.as_ref() == Some(&event.schema) {

@@ -53,7 +53,7 @@ pub(super) fn describe(name: &str, declared: Subscribers, events: Vec<EventDescr
     service.crons = declared.crons.into_iter().map(|cron| cron.name).collect();
     for subscriber in declared.subscribers {
         let mut described = SubscriberDescription::default();
-        (described.name, described.hears) = (subscriber.name, subscriber.event.to_string());
+        (described.name, described.consumes) = (subscriber.name, subscriber.event.to_string());
         (described.lifts, described.at_most_per_key) = (subscriber.older_majors, subscriber.at_most_per_key);
         described.publishes = Some(names(&subscriber.publishes));
         if let Some(step) = subscriber.step {
@@ -117,7 +117,7 @@ pub(super) fn plan(
         let folder = file.with_file_name(SCHEMAS);
         let mut unused = plan.files_below(&folder)?;
         let consumed = entry.reactions.iter().flat_map(contracts::catalogue::Reaction::types);
-        for name in consumed.chain(entry.facts.iter().map(|event| event.event_type.to_string())) {
+        for name in consumed.chain(entry.events.iter().map(|event| event.event_type.to_string())) {
             let event_type: EventType = name.parse()?;
             // Of another project's event, this one knows at most the fields that it needs.
             let need = entry.needs.get(&name).map(|need| plan.json(&project.contracts.join(need))).transpose()?;

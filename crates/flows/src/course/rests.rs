@@ -59,7 +59,7 @@ impl<'a> Rests<'a> {
 
     fn fits(&self, event: &TimelineEvent, rest: &TimelineEvent) -> bool {
         let name = event.qualified_name();
-        let is_of_same_request = (&event.service, event.publisher()) == (&rest.service, rest.publisher())
+        let is_of_same_request = (&event.service, &event.publisher) == (&rest.service, &rest.publisher)
             && (event.delay_ms - rest.delay_ms).abs() < ONE_REQUEST_MS;
         // A webhook that is sent twice does not answer whatever the flow waits for next.
         let earlier = self.answered.get(&(name, event.key.as_str()));

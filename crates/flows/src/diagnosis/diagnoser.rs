@@ -64,7 +64,7 @@ impl<'a> Diagnoser<'a> {
         if !timeline.state.is_open() {
             return Vec::new();
         }
-        let keys: BTreeSet<&str> = timeline.events().iter().map(|event| event.key.as_str()).collect();
+        let keys: BTreeSet<&str> = timeline.events.iter().map(|event| event.key.as_str()).collect();
         let outbox = Vec::from_iter(keys.into_iter().filter_map(|key| self.unpublished.get(key)).flatten().copied());
         let (pending, silent) = self.examine(timeline);
         let obstacles = self.obstacles(timeline, &pending, &outbox);
@@ -90,7 +90,7 @@ impl<'a> Diagnoser<'a> {
     /// The settled deliveries of the events that have caused no other, latest first. Where the declarations point to
     /// no handler, the flow has stopped in one of these.
     pub(crate) fn at_dead_ends<'t>(&'t self, timeline: &'t Timeline) -> Vec<Examined<'t>> {
-        let causes: BTreeSet<Uuid> = timeline.events().iter().filter_map(|event| event.caused_by).collect();
+        let causes: BTreeSet<Uuid> = timeline.events.iter().filter_map(|event| event.caused_by).collect();
         let mut deliveries = Delivery::without_outcome(timeline, self.services);
         deliveries.retain(|it| !it.ids().any(|id| causes.contains(&id)));
         deliveries.retain(|it| !it.reaction.emits.is_empty() || self.has_event_without_publisher(it.service));
@@ -104,7 +104,7 @@ impl<'a> Diagnoser<'a> {
             let of_subscribers = entry.reactions.iter().flat_map(|reaction| &reaction.emits);
             let of_requests = entry.actions.iter().flat_map(|action| &action.emits);
             let declared: BTreeSet<&String> = of_subscribers.chain(of_requests).collect();
-            entry.events().iter().any(|event| !declared.contains(&event.event_type.qualified_name()))
+            entry.events.iter().any(|event| !declared.contains(&event.event_type.qualified_name()))
         })
     }
 
@@ -152,7 +152,7 @@ impl<'a> Diagnoser<'a> {
     /// Puts last the handlers whose silence has an explanation: their event has come from another delivery, no open
     /// step needs it, or it may be waiting for another of these handlers, as a join does.
     fn order(&self, timeline: &Timeline, silent: &mut [Examined<'_>], needed: &BTreeSet<&[String]>) {
-        let positions = timeline.events().iter().enumerate();
+        let positions = timeline.events.iter().enumerate();
         let last: HashMap<_, _> = positions.map(|(at, event)| ((event.qualified_name(), &event.key), at)).collect();
         let is_answered = |Delivery { reaction, event, at, .. }: &Delivery<'_>| {
             reaction.emits.iter().any(|name| last.get(&(name.as_str(), &event.key)).is_some_and(|last| last > at))

@@ -9,7 +9,6 @@ use serde::Serialize;
 use uuid::Uuid;
 
 use super::Cause;
-use crate::compat;
 use crate::event::any_of_service;
 use crate::inquiry::{Inquiry, Place};
 use crate::parts::{NAMES_MAX, OpenPart, Tally, some_of};
@@ -25,10 +24,6 @@ pub struct Diagnosis {
     /// The cause, as found for the first of the parts. That of the others has the same [signature](Cause::signature).
     #[serde(flatten)]
     pub cause: Cause,
-    /// A copy of the three fields above, as released.
-    #[doc(hidden)]
-    #[serde(skip)]
-    pub why: compat::Why,
     /// How far the step has come, if it has parts.
     #[serde(flatten)]
     pub tally: Option<Tally>,
@@ -55,8 +50,7 @@ pub(super) struct Finding<'a> {
 impl Diagnosis {
     pub(crate) fn new(service: &str, expect: Vec<String>, cause: Cause) -> Self {
         let service = service.to_owned();
-        let why = compat::Why { service: service.clone(), expect: expect.clone(), cause: cause.clone().into() };
-        Self { service, expect, cause, why, tally: None, parts: Vec::new(), keys: Vec::new(), blocker: None }
+        Self { service, expect, cause, tally: None, parts: Vec::new(), keys: Vec::new(), blocker: None }
     }
 }
 

@@ -23,11 +23,11 @@ pub(super) fn retry_ahead(
     let is_consumed = |event: &TimelineEvent| {
         service.reactions.iter().any(|it| it.subscriber == subscriber && it.on == event.qualified_name())
     };
-    timeline.events().iter().find_map(|first| {
+    timeline.events.iter().find_map(|first| {
         let retrying = retries.get(&first.occurrence_id)?;
         let waits =
             |it: &TimelineEvent| it.key == first.key && it.stream_sequence > first.stream_sequence && is_consumed(it);
-        timeline.events().iter().any(waits).then(|| Blocker {
+        timeline.events.iter().any(waits).then(|| Blocker {
             id: None,
             subscriber: (*retrying).clone(),
             event_id: first.occurrence_id,

@@ -57,7 +57,7 @@ impl Target {
 
     /// The flow of a timeline. A timeline has no headers, so the flow's context is looked for in `headers`.
     pub fn of_timeline<'a>(timeline: &Timeline, headers: impl IntoIterator<Item = &'a Metadata>) -> Self {
-        let events = timeline.events().iter().map(|event| Event {
+        let events = timeline.events.iter().map(|event| Event {
             id: event.id,
             occurrence_id: event.occurrence_id,
             event_type: event.event_type.clone(),

@@ -99,7 +99,7 @@ fn a_setback_for_each_part_does_not_multiply_the_undos() {
     let steps = ["shop.unneeded > seats.freed bank.refunded"];
     let mut services = services();
     let unneeded = json!({ "type": "shop.unneeded.v1", "revision": 1, "outcome": ["note"] });
-    services[0].facts.push(serde_json::from_value(unneeded).unwrap());
+    services[0].events.push(serde_json::from_value(unneeded).unwrap());
     for keys in [["o:a", "o:b"], ["o", "o"]] {
         let mut story = Story::new();
         story.add("seats.held", keys[0], PLACED);
@@ -149,7 +149,7 @@ fn a_linked_flow_lacks_neither_its_cause_nor_the_numbers_that_other_flows_have()
         *event = event.clone().without_body();
     }
     let timeline = agreed(&story, &kinds, 20);
-    assert_eq!((timeline.facts.len(), &timeline.anomalies[..]), (2, &[][..]));
+    assert_eq!((timeline.events.len(), &timeline.anomalies[..]), (2, &[][..]));
     assert!(timeline.to_string().contains("because of an event of another flow"), "{timeline}");
     story.0.remove(2);
     assert_eq!(agreed(&story, &kinds, 20).anomalies, ["event number 2 of shop is not in the stream"]);
@@ -180,5 +180,5 @@ fn the_record_of_an_act_changes_nothing_but_the_text() {
     let text = timeline.to_string();
     assert_eq!(text.lines().next(), before.to_string().lines().next());
     assert!(text.contains("(operator)") && text.contains("ann published Commented") && text.contains("T-9"), "{text}");
-    assert_eq!(Timeline { facts: before.facts.clone(), ..timeline }, before);
+    assert_eq!(Timeline { events: before.events.clone(), ..timeline }, before);
 }

@@ -21,12 +21,12 @@ impl Timeline {
     /// How it has ended, or where it rests. That is empty for a flow without a kind.
     pub fn ending(&self, kinds: &Kinds) -> Ending {
         let Some(kind) = self.kind_in(kinds) else { return Ending::default() };
-        let course = Course::of(kind, self.flow_id, self.events());
+        let course = Course::of(kind, self.flow_id, &self.events);
         let rests = course.rests.iter().filter(|_| !course.is_over());
         Ending {
-            rests_at: rests.map(|at| self.events()[*at].qualified_name().to_owned()).collect(),
+            rests_at: rests.map(|at| self.events[*at].qualified_name().to_owned()).collect(),
             different_ends: anomaly::several_ends(&course.clash),
-            repeated_ends: repeated_ends(kind, self.events()),
+            repeated_ends: repeated_ends(kind, &self.events),
         }
     }
 }

@@ -60,12 +60,12 @@ impl<'a> Text<'a> {
     }
 
     fn rows(&self) -> Vec<[String; 5]> {
-        let events = self.timeline.events();
+        let events = &self.timeline.events;
         let few = self.parts.iter().filter(|step| step.open.len() <= UNFOLDED_MAX);
         let open: HashSet<Uuid> = few.flat_map(|step| &step.open).map(|part| part.event_id).collect();
         let likenesses = events.iter().map(|event| {
             let is_folded = self.is_folded && !open.contains(&event.id) && !event.is_act();
-            let likeness = is_folded.then_some((&event.event_type, event.publisher(), &event.because_of));
+            let likeness = is_folded.then_some((&event.event_type, &event.publisher, &event.because_of));
             (likeness, ids::is_flow_of(self.timeline.flow_id, &event.key))
         });
         let row = |group: Vec<usize>| self.row(&Vec::from_iter(group.into_iter().map(|at| &events[at])));
@@ -97,11 +97,11 @@ impl<'a> Text<'a> {
 
     /// The handler and the cause.
     fn why(&self, event: &TimelineEvent) -> Vec<String> {
-        if event.publisher() == act::EMITTER {
+        if event.publisher == act::EMITTER {
             return vec!["by an operator".to_owned()];
         }
-        let is_entry = self.timeline.kind.is_some() && self.timeline.events()[0].id == event.id;
-        let mut parts = vec![event.publisher().to_owned()];
+        let is_entry = self.timeline.kind.is_some() && self.timeline.events[0].id == event.id;
+        let mut parts = vec![event.publisher.clone()];
         match (&event.because_of, event.caused_by) {
             (Some(cause), _) => parts.push(format!("because of {}", display_name(cause))),
             (None, Some(_)) if is_entry => parts.push("because of an event of another flow".to_owned()),
@@ -137,7 +137,7 @@ impl fmt::Display for Text<'_> {
         let width = rows.iter().map(|[delay, ..]| delay.len()).max().unwrap_or_default();
         rows.iter_mut().for_each(|[delay, ..]| *delay = format!("{delay:>width$}"));
         f.write_str(&table("  ", rows))?;
-        let acts = Vec::from_iter(timeline.events().iter().filter_map(|event| Recorded::of(timeline.flow_id, event)));
+        let acts = Vec::from_iter(timeline.events.iter().filter_map(|event| Recorded::of(timeline.flow_id, event)));
         section(f, "operators' acts", acts.iter().map(|act| (self.mask)(&act.to_string())))?;
         section(f, "still expected", self.expected().into_iter())?;
         section(f, "anomalies", timeline.anomalies.iter().cloned())?;
@@ -160,8 +160,8 @@ pub fn section(f: &mut fmt::Formatter<'_>, title: &str, lines: impl ExactSizeIte
 }
 
 fn state(timeline: &Timeline) -> String {
-    let events = timeline.events().iter().filter(|event| !event.is_act()).count();
-    let copies: usize = timeline.events().iter().map(|event| event.duplicates.len()).sum();
+    let events = timeline.events.iter().filter(|event| !event.is_act()).count();
+    let copies: usize = timeline.events.iter().map(|event| event.duplicates.len()).sum();
     let ends: Vec<String> = timeline.ended_with.iter().map(|event| display_name(event)).collect();
     let mut state = match (timeline.finished, ends.is_empty()) {
         (true, _) => format!("finished with {}", ends.join(" and ")),

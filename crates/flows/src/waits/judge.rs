@@ -54,7 +54,7 @@ impl Judge<'_> {
             let waits = self.timers(&case.scheduled, |_| false);
             return Waits::new(Verdict::Closed, timeline.state, waits, case);
         };
-        let course = Course::of(kind, timeline.flow_id, timeline.events());
+        let course = Course::of(kind, timeline.flow_id, &timeline.events);
         let (pending, silent) = self.diagnoser.examine(timeline);
         let silent = unexplained(without_outcome(silent, &case), &case, kind);
         let outside = Outside { kinds: self.kinds, kind, timeline, course: &course, silent: &silent };
@@ -100,7 +100,7 @@ impl Judge<'_> {
         let at_dead_ends = at_dead_ends.map(|silent| without_outcome(silent, case));
         let silent = at_dead_ends.as_deref().unwrap_or(outside.silent);
         let diagnosis = self.diagnoser.idle(timeline, silent).into_iter().next().unwrap_or_else(|| {
-            let last = timeline.events().iter().rfind(|event| !event.is_act());
+            let last = timeline.events.iter().rfind(|event| !event.is_act());
             let service = last.map(|event| event.service.as_str()).unwrap_or_default();
             Diagnosis::new(service, Vec::new(), Cause::NoSubscriber { actions: Vec::new() })
         });
@@ -154,8 +154,8 @@ impl Judge<'_> {
         if !outside.has_failed() {
             return Vec::new();
         }
-        let progress = Progress { kind, course, flow_id: timeline.flow_id, events: timeline.events(), now: self.now };
-        let lineage = Lineage::new(timeline.flow_id, timeline.events());
+        let progress = Progress { kind, course, flow_id: timeline.flow_id, events: &timeline.events, now: self.now };
+        let lineage = Lineage::new(timeline.flow_id, &timeline.events);
         let undo = |step: Expected| {
             let parts = Parts::of(&step, &step.matching(&lineage, &timeline.ended_with));
             let keys: BTreeSet<String> = parts.into_iter().flat_map(|parts| parts.open).map(|part| part.key).collect();

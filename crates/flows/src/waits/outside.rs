@@ -26,7 +26,7 @@ pub(super) struct Outside<'a> {
 impl Outside<'_> {
     /// Whether the latest round cannot succeed any more.
     pub(super) fn has_failed(&self) -> bool {
-        let mut events = self.timeline.events()[self.course.round..].iter();
+        let mut events = self.timeline.events[self.course.round..].iter();
         self.course.has_failed_end(self.kind)
             || self.course.ends.is_empty() && events.any(|event| self.kind.failures.contains(event.qualified_name()))
     }
@@ -41,7 +41,7 @@ impl Outside<'_> {
         let first = *self.course.rests.first()?;
         let prospects = &self.kind.prospects;
         let rests: BTreeSet<&str> =
-            self.course.rests.iter().map(|at| self.timeline.events()[*at].qualified_name()).collect();
+            self.course.rests.iter().map(|at| self.timeline.events[*at].qualified_name()).collect();
         let answers = |event: &str| rests.iter().any(|rest| prospects.answers(event, rest));
         let likely = self.way_on();
         let choices = [
@@ -54,7 +54,7 @@ impl Outside<'_> {
             it.delivery.at > first && prospects.giving_up.contains(it.delivery.event.qualified_name())
         };
         Some(Wait::Request {
-            service: routes.first().map_or(&self.timeline.events()[first].service, |route| &route.service).clone(),
+            service: routes.first().map_or(&self.timeline.events[first].service, |route| &route.service).clone(),
             expect,
             rests_at: rests.iter().map(|rest| (*rest).to_owned()).collect(),
             routes,
@@ -109,7 +109,7 @@ impl Outside<'_> {
     /// The ids of the events since the flow began to give up.
     pub(super) fn since_giving_up(&self) -> BTreeSet<Uuid> {
         let gives_up = |name: &str| self.kind.setbacks.contains(name) || self.kind.prospects.giving_up.contains(name);
-        let events = self.timeline.events()[self.course.round..].iter().skip_while(|it| !gives_up(it.qualified_name()));
+        let events = self.timeline.events[self.course.round..].iter().skip_while(|it| !gives_up(it.qualified_name()));
         events.flat_map(|event| event.newer_versions().iter().map(|version| version.id).chain([event.id])).collect()
     }
 

@@ -179,7 +179,7 @@ impl<'a> Survey<'a> {
 
     fn case<'s>(&'s self, timeline: &'s Timeline, joins: &JoinIndex<'s>) -> Case<'s> {
         let flow_id = timeline.flow_id;
-        let keys: BTreeSet<&str> = timeline.events().iter().map(|event| event.key.as_str()).collect();
+        let keys: BTreeSet<&str> = timeline.events.iter().map(|event| event.key.as_str()).collect();
         let by_key = keys.iter().filter_map(|key| self.outbox_by_key.get(*key));
         let started = self.links.started(flow_id);
         Case {
@@ -199,7 +199,7 @@ impl<'a> Survey<'a> {
         };
         if timeline.unread.is_some() {
             let service =
-                timeline.expected.first().map(|step| &step.owner).or(timeline.events().first().map(|it| &it.service));
+                timeline.expected.first().map(|step| &step.owner).or(timeline.events.first().map(|it| &it.service));
             return Some(unknown(service?, "not all events of the flow were read"));
         }
         let service = self
@@ -234,7 +234,7 @@ impl<'a> JoinIndex<'a> {
 
     fn of(&self, timeline: &Timeline) -> Vec<(&'a str, &'a OpenJoin)> {
         let mut found: BTreeSet<usize> = BTreeSet::new();
-        for event in timeline.events() {
+        for event in &timeline.events {
             found.extend(self.by_key.get(event.key.as_str()).into_iter().flatten());
             found.extend(self.by_event.get(&event.occurrence_id).into_iter().flatten());
         }

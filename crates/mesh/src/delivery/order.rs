@@ -53,7 +53,7 @@ mod tests {
 
     use super::*;
 
-    fn fact(source: &str, key: &str, sequence: u64) -> Metadata {
+    fn event(source: &str, key: &str, sequence: u64) -> Metadata {
         Metadata {
             id: Uuid::from_u128(1),
             source: source.to_owned(),
@@ -75,7 +75,7 @@ mod tests {
     #[test]
     fn an_event_after_a_later_one_of_its_key_and_source_is_late() {
         let order = KeyOrder::default();
-        let settled = |source, key, sequence| order.settled(&fact(source, key, sequence));
+        let settled = |source, key, sequence| order.settled(&event(source, key, sequence));
         assert!(!settled("orders", "a", 2), "a gap alone is not a reordering");
         assert!(!settled("orders", "a", 5));
         assert!(!settled("payments", "a", 1), "each source has its own numbers");
@@ -89,14 +89,14 @@ mod tests {
     #[test]
     fn memory_is_bounded_and_active_keys_are_retained() {
         let order = KeyOrder::default();
-        order.settled(&fact("orders", "in use", 9));
+        order.settled(&event("orders", "in use", 9));
         for n in 0..5 * KEYS_MIN {
-            order.settled(&fact("orders", &n.to_string(), 2));
+            order.settled(&event("orders", &n.to_string(), 2));
             if n % 1_000 == 0 {
-                assert!(order.settled(&fact("orders", "in use", 8)), "after {n}");
+                assert!(order.settled(&event("orders", "in use", 8)), "after {n}");
             }
         }
-        assert!(!order.settled(&fact("orders", "0", 1)), "an evicted key is not reported");
+        assert!(!order.settled(&event("orders", "0", 1)), "an evicted key is not reported");
         let numbers = order.0.lock().unwrap();
         assert!(numbers.young.len() + numbers.old.len() <= 2 * KEYS_MIN);
     }

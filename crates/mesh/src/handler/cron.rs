@@ -45,7 +45,7 @@ pub(crate) struct Cron {
     schedule: Result<Schedule, String>,
     source: Source,
     /// Whether a missed run is replaced by a later one.
-    pub(crate) latest_only: bool,
+    latest_only: bool,
 }
 
 /// One change of a schedule's row.
@@ -91,6 +91,10 @@ impl Cron {
         let publish = Box::new(move |tx: &mut Tx, due| tx.publish_due(&event(due), due));
         let source = Source::Typed { major: E::MAJOR, publish };
         Self { name, schedule: Schedule::parse(pattern, time_zone), source, latest_only: false }
+    }
+
+    pub(crate) fn latest_only(self) -> Self {
+        Self { latest_only: true, ..self }
     }
 
     pub(crate) fn remote(

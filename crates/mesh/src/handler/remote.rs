@@ -40,14 +40,8 @@ pub struct RemoteSubscriber {
 
 /// Sends events to a program.
 pub trait Transport: Send + Sync {
-    /// Sends a CloudEvent in the JSON format, and returns the events of the reply. `key` is the same at every attempt.
-    fn send(&self, key: Uuid, event: String) -> BoxFuture<'_, Result<Vec<RepliedEvent>, Failure>>;
-
-    /// Like [`Transport::send`], with all that a request and a reply can carry. The runtime calls this one.
-    fn post(&self, post: Post) -> BoxFuture<'_, Result<Vec<ReplyEvent>, Failure>> {
-        let plain = |event| ReplyEvent { event, extensions: BTreeMap::new() };
-        Box::pin(async move { Ok(self.send(post.key, post.event).await?.into_iter().map(plain).collect()) })
-    }
+    /// Sends a request, and returns the events of the reply.
+    fn post(&self, post: Post) -> BoxFuture<'_, Result<Vec<ReplyEvent>, Failure>>;
 
     /// See [`Subscriber::probe`](crate::Subscriber::probe).
     fn probe(&self) -> BoxFuture<'_, anyhow::Result<()>>;

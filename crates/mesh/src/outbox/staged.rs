@@ -14,7 +14,7 @@ use super::joining::Joining;
 pub enum PublishError {
     /// A service may publish only events of its own domain.
     #[error("the service `{service}` cannot publish an event of the domain `{domain}`")]
-    ForeignFact {
+    ForeignEvent {
         /// The event's domain.
         domain: &'static str,
         /// The service that tried.

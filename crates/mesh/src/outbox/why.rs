@@ -34,20 +34,20 @@ async fn look(connection: &mut PgConnection, question: &WhyRequest) -> sqlx::Res
         (None, Some(event_id)) => key_of(connection, event_id).await?,
         (key, _) => key.clone(),
     };
-    let mut explanation = Explanation { key: unsent.clone(), lease: None, facts: Vec::new() };
+    let mut explanation = Explanation { key: unsent.clone(), lease: None, events: Vec::new() };
     if let Some(key) = unsent {
         let lease = lease(connection, super::bucket_group(envelope::bucket(&key))).await?;
         let rows = rows(connection, &key).await?;
         let is_leased = lease.expires_in_seconds.is_some_and(|seconds| seconds > 0.0);
-        explanation.facts = causes(&rows, is_leased);
+        explanation.events = causes(&rows, is_leased);
         explanation.lease = Some(lease);
     }
     if let Some(event_id) = question.event_id {
-        explanation.facts.retain(|event| event.event_id == event_id);
-        if explanation.facts.is_empty()
+        explanation.events.retain(|event| event.event_id == event_id);
+        if explanation.events.is_empty()
             && let Some((key, event)) = sent(connection, event_id).await?
         {
-            explanation = Explanation { key: Some(key), lease: None, facts: vec![event] };
+            explanation = Explanation { key: Some(key), lease: None, events: vec![event] };
         }
     }
     Ok(explanation)

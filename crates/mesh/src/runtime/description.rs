@@ -43,7 +43,7 @@ pub(crate) fn describe<Context>(
     for subscriber in registry.iter() {
         let (event_type, publishes) = (subscriber.event_type(), subscriber.publishes());
         let mut described = SubscriberDescription::default();
-        (described.name, described.hears) = (subscriber.name().to_owned(), event_type.to_string());
+        (described.name, described.consumes) = (subscriber.name().to_owned(), event_type.to_string());
         described.lifts =
             subscriber.reads().iter().map(|read| read.major).filter(|major| *major != event_type.major).collect();
         (described.publishes, described.at_most_per_key) = (publishes.names(), publishes.limit_per_key());

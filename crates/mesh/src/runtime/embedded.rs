@@ -15,13 +15,11 @@ use super::cli;
 use super::service::Service;
 use super::startup::{self, DefinitionError, Process, Role};
 use crate::admin::replay::sandbox;
-use crate::admin::replay::tables::Table;
 use crate::base::config::Config;
 use crate::base::context::ServiceContext;
 use crate::base::lifecycle::Lifecycle;
 use crate::base::metrics;
 use crate::handler::remote::RemoteSubscriber;
-use crate::handler::remote::library::Library;
 use crate::handler::tx::publisher::Publisher;
 use crate::http::{self, ProbeReply};
 use crate::postgres::declaring::DeclaredEvents;
@@ -128,65 +126,13 @@ impl Service {
         })
     }
 
-    /// The whole of `meshctl sidecar`: a service without code of its own, for a program that publishes through SQL.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn relay_main(
-        name: &'static str,
-        build: &'static str,
-        arguments: Vec<OsString>,
-    ) -> BoxFuture<'static, ExitCode> {
-        Self::sidecar_main(name, build, arguments, None)
-    }
-
-    /// Like [`Service::relay_main`]. With `subscribers`, it also consumes in the program's place.
+    /// The whole of the sidecar: a service without code of its own, for a program that publishes through SQL.
+    ///
+    /// With `subscribers`, it also consumes in the program's place. With `events`, a list of rows of `mesh.declared_event`, the
+    /// program may publish only those. `complete` adds the program's other declarations to the service.
     #[doc(hidden)]
     #[must_use]
     pub fn sidecar_main(
-        name: &'static str,
-        build: &'static str,
-        arguments: Vec<OsString>,
-        subscribers: Option<Vec<RemoteSubscriber>>,
-    ) -> BoxFuture<'static, ExitCode> {
-        Self::declared_sidecar_main(name, build, arguments, subscribers, None)
-    }
-
-    /// Like [`Service::sidecar_main`]. With `events`, a list of rows of `mesh.declared_event`, the program may publish only those.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn declared_sidecar_main(
-        name: &'static str,
-        build: &'static str,
-        arguments: Vec<OsString>,
-        subscribers: Option<Vec<RemoteSubscriber>>,
-        events: Option<serde_json::Value>,
-    ) -> BoxFuture<'static, ExitCode> {
-        Self::library_sidecar_main(name, build, arguments, subscribers, events, None, Vec::new())
-    }
-
-    /// Like [`Service::declared_sidecar_main`], with what the program's `library` declares, and the `tables` of its captures.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn library_sidecar_main(
-        name: &'static str,
-        build: &'static str,
-        arguments: Vec<OsString>,
-        subscribers: Option<Vec<RemoteSubscriber>>,
-        events: Option<serde_json::Value>,
-        library: Option<Library>,
-        tables: Vec<Table>,
-    ) -> BoxFuture<'static, ExitCode> {
-        let complete = move |service| {
-            let service = library.into_iter().fold(service, Self::with_library);
-            tables.into_iter().fold(service, Self::capture)
-        };
-        Self::completed_sidecar_main(name, build, arguments, subscribers, events, Box::new(complete))
-    }
-
-    /// Like [`Service::declared_sidecar_main`]. `complete` adds the program's other declarations to the service.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn completed_sidecar_main(
         name: &'static str,
         build: &'static str,
         arguments: Vec<OsString>,

@@ -231,15 +231,13 @@ impl Service {
     #[cfg(feature = "cron")]
     #[must_use]
     pub fn cron<E: Contract>(
-        mut self,
+        self,
         name: &'static str,
         pattern: &str,
         time_zone: &str,
         event: impl Fn(envelope::Timestamp) -> E + Send + Sync + 'static,
     ) -> Self {
-        self.declared.actions.push((name, publishes![E]));
-        self.add_cron(Cron::new(name, pattern, time_zone, event));
-        self
+        self.publish_on::<E>(Cron::new(name, pattern, time_zone, event))
     }
 
     /// Like [`Service::cron`], but publishes only the latest of the runs that were missed. That suits a run which does all the
@@ -247,15 +245,18 @@ impl Service {
     #[cfg(feature = "cron")]
     #[must_use]
     pub fn cron_latest_only<E: Contract>(
-        mut self,
+        self,
         name: &'static str,
         pattern: &str,
         time_zone: &str,
         event: impl Fn(envelope::Timestamp) -> E + Send + Sync + 'static,
     ) -> Self {
-        self.declared.actions.push((name, publishes![E]));
-        let mut cron = Cron::new(name, pattern, time_zone, event);
-        cron.latest_only = true;
+        self.publish_on::<E>(Cron::new(name, pattern, time_zone, event).latest_only())
+    }
+
+    #[cfg(feature = "cron")]
+    fn publish_on<E: Contract>(mut self, cron: Cron) -> Self {
+        self.declared.actions.push((cron.name, publishes![E]));
         self.add_cron(cron);
         self
     }

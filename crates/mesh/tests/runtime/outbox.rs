@@ -160,7 +160,7 @@ impl Timer for Refusals {
             assert!(matches!(refused, Err(PublishError::Subject(_) | PublishError::Header(_))), "key {key:?}");
         }
         let foreign = tx.publish(&Elsewhere { id: Uuid::from_u128(1) });
-        assert!(matches!(foreign, Err(PublishError::ForeignFact { domain: "elsewhere", service: SERVICE })));
+        assert!(matches!(foreign, Err(PublishError::ForeignEvent { domain: "elsewhere", service: SERVICE })));
         tx.continue_flow(Cause { hops: envelope::HOPS_MAX, ..cause.clone() });
         let loops = tx.publish(&noted("fine", String::new()));
         assert!(matches!(loops, Err(PublishError::TooManyHops { hops }) if hops == envelope::HOPS_MAX + 1));

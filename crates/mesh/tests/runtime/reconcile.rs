@@ -5,7 +5,7 @@ mod task;
 
 use testkit::wait;
 
-use crate::fixtures::reconcile::{ask, facts, until_settled};
+use crate::fixtures::reconcile::{ask, events, until_settled};
 use crate::world::{PATIENCE, World};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -16,7 +16,7 @@ async fn a_service_publishes_consumes_and_reconciles_in_a_jetstream_domain() {
     config.process.nats_url = format!("{}?domain=hub", leaf.url());
     let service = crate::probe::service().subscribe(crate::probe::AnswerOpened::always());
     let running = mesh::testing::Running::start(service, config).await.unwrap();
-    running.publish(&facts(0..20)).await.unwrap();
+    running.publish(&events(0..20)).await.unwrap();
     until_settled(&world, 20).await;
     world.until_acknowledged(40).await;
     world.jetstream().await.get_stream(mesh::STREAM).await.unwrap().delete_message(3).await.unwrap();

@@ -39,9 +39,9 @@ pub(crate) use select::Wanted;
 /// The arguments of `capture`.
 #[derive(Debug, Clone, Args)]
 #[command(group = clap::ArgGroup::new("which").required(true).multiple(true)
-    .args(["flows", "dead", "since", "state", "anomalous", "fact", "service", "cause", "sample"]))]
+    .args(["flows", "dead", "since", "state", "anomalous", "event", "service", "cause", "sample"]))]
 #[command(after_long_help = include_str!("capture/help.txt"))]
-pub struct Capture {
+pub(crate) struct Capture {
     /// The flows, each by its id or by the key that started it
     #[arg(value_name = "FLOW", conflicts_with = "Selector")]
     flows: Vec<String>,
@@ -83,7 +83,7 @@ impl Capture {
     /// # Errors
     /// A usage error for an unknown flow and for a file that cannot be written; unreachable when the stream cannot be
     /// read.
-    pub async fn run(self, selection: &Selection, format: Format) -> anyhow::Result<Outcome> {
+    pub(crate) async fn run(self, selection: &Selection, format: Format) -> anyhow::Result<Outcome> {
         let broker = Broker::connect(&selection.resolve()?, OPERATOR).await?;
         let personal =
             if self.raw { None } else { Some(personal_fields(&broker, selection.project()?.as_ref()).await?) };

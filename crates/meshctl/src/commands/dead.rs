@@ -17,7 +17,7 @@ use project::permissions::OPERATOR;
 
 /// The subcommands of `dead`.
 #[derive(Debug, Clone, Subcommand)]
-pub enum Verb {
+pub(crate) enum Verb {
     /// List dead letters; exits 1 if any is not discarded, or there are more pages
     #[command(after_help = include_str!("dead/help/list.txt"))]
     List(list::List),
@@ -39,7 +39,7 @@ pub enum Verb {
 ///
 /// # Errors
 /// When a service does not answer, or refuses.
-pub async fn run(subcommand: Verb, target: &Target, format: Format) -> anyhow::Result<Outcome> {
+pub(crate) async fn run(subcommand: Verb, target: &Target, format: Format) -> anyhow::Result<Outcome> {
     let broker = Broker::connect(target, OPERATOR).await?;
     match subcommand {
         Verb::List(list) => list.run(&broker, format).await,

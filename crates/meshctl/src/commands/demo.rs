@@ -33,7 +33,7 @@ const CAPTURE_FILE: &str = "flow.jsonl";
 
 /// The arguments of `demo`.
 #[derive(Debug, Clone, Args)]
-pub struct Demo {
+pub(crate) struct Demo {
     /// Use the services' existing binaries instead of building them
     #[arg(long)]
     no_build: bool,
@@ -49,7 +49,7 @@ pub struct Demo {
 impl Demo {
     /// Uses the project in this folder instead of the one in the working directory.
     #[must_use]
-    pub fn of_project(self, directory: Option<&Path>) -> Self {
+    pub(crate) fn of_project(self, directory: Option<&Path>) -> Self {
         Self { project_dir: directory.map(Path::to_owned), ..self }
     }
 
@@ -57,7 +57,7 @@ impl Demo {
     ///
     /// # Errors
     /// When the mesh does not start or cannot be reached.
-    pub async fn run(self, format: Format) -> anyhow::Result<Outcome> {
+    pub(crate) async fn run(self, format: Format) -> anyhow::Result<Outcome> {
         let project = self.with.project(self.project_dir.as_deref())?;
         requests::check(&project)?;
         let mut signals = Signals::new()?;

@@ -5,7 +5,7 @@ mod add;
 mod database;
 mod detach;
 mod home;
-pub mod mesh;
+pub(crate) mod mesh;
 mod observer;
 pub(crate) mod publish;
 mod reload;
@@ -27,7 +27,6 @@ use client::target::RunRecord;
 use client::with::With;
 use futures_util::future::OptionFuture;
 use project::Project;
-pub use sandbox::users as servers;
 use streams::Folders;
 
 use mesh::{DevMesh, Options};
@@ -38,7 +37,7 @@ use table::Table;
 /// The arguments of `dev`.
 #[derive(Debug, Clone, Args)]
 #[command(args_conflicts_with_subcommands = true, after_long_help = include_str!("dev/help.txt"))]
-pub struct Dev {
+pub(crate) struct Dev {
     #[command(subcommand)]
     verb: Option<Verb>,
     /// Run in the background, and return when everything is ready; `dev stop` stops it
@@ -91,7 +90,7 @@ enum Verb {
 impl Dev {
     /// Uses the project in this folder instead of the one in the working directory.
     #[must_use]
-    pub fn of_project(self, directory: Option<&Path>) -> Self {
+    pub(crate) fn of_project(self, directory: Option<&Path>) -> Self {
         Self { project_dir: directory.map(Path::to_owned), ..self }
     }
 
@@ -116,7 +115,7 @@ impl Dev {
     ///
     /// # Errors
     /// When a process does not start or cannot be restarted.
-    pub async fn run(self, state_dir: Option<PathBuf>, format: Format) -> anyhow::Result<Outcome> {
+    pub(crate) async fn run(self, state_dir: Option<PathBuf>, format: Format) -> anyhow::Result<Outcome> {
         let state = || state_dir.clone().map_or_else(StateDir::default_path, Ok).map(|path| StateDir::new(&path));
         match &self.verb {
             Some(Verb::Database { service }) => {

@@ -3,8 +3,6 @@
 mod accounts;
 mod certificates;
 mod checks;
-#[doc(hidden)]
-pub mod compat;
 mod connections;
 mod contracts;
 mod dead_letters;
@@ -35,7 +33,7 @@ use finding::Finding;
 
 /// The arguments of `doctor`.
 #[derive(Debug, Clone, Args)]
-pub struct Doctor {
+pub(crate) struct Doctor {
     #[command(flatten)]
     folders: Folders,
     /// The NATS server's monitoring endpoint, e.g. http://nats:8222 [default: that of the `dev` run]
@@ -73,7 +71,7 @@ struct Check {
 /// The result of a check.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
-pub enum State {
+pub(crate) enum State {
     /// Passed.
     Ok,
     /// Works, but needs attention.
@@ -89,7 +87,7 @@ impl Doctor {
     ///
     /// # Errors
     /// When no mesh is selected, or `nats/` cannot be read. An unreachable mesh is reported as a finding.
-    pub async fn run(self, selection: &Selection, format: Format) -> anyhow::Result<Outcome> {
+    pub(crate) async fn run(self, selection: &Selection, format: Format) -> anyhow::Result<Outcome> {
         let project = selection.project()?;
         let submission = Submission::local(&self.folders.dir, project.as_ref())?;
         let target = selection.resolve()?;

@@ -2,21 +2,20 @@
 
 pub(crate) mod act;
 mod batch;
-pub mod evidence;
+pub(crate) mod evidence;
 pub(crate) mod exact;
 mod groups;
 pub(crate) mod index;
 mod linked;
 pub(crate) mod list;
 mod look_up;
-mod moved;
-pub mod name;
+pub(crate) mod name;
 mod oldest;
 pub(crate) mod presence;
-pub mod read;
+pub(crate) mod read;
 mod reading;
 mod sagas;
-pub mod scan;
+pub(crate) mod scan;
 mod show;
 mod source;
 mod stopped;
@@ -36,16 +35,14 @@ use client::target::Target;
 use flows::{Timeline, Verdict};
 use project::Project;
 use project::permissions::OPERATOR;
-pub use terminal::duration;
 use uuid::Uuid;
 
 use exact::ExactTimeline;
-pub use moved::*;
-pub use show::Show;
+use show::Show;
 
 /// The subcommands of `flows`.
 #[derive(Debug, Clone, Subcommand)]
-pub enum Verb {
+pub(crate) enum Verb {
     /// List recent flows, their states and what they wait for, newest first
     #[command(after_help = concat!(include_str!("flows/help/list.txt"), "\n", include_str!("flows/help/sources.txt")))]
     List(list::List),
@@ -60,16 +57,8 @@ pub enum Verb {
     Tail(tail::Tail),
 }
 
-/// Runs the subcommand, with the project in the working directory if there is one.
-///
-/// # Errors
-/// When the stream or the declarations cannot be read.
-pub async fn run(subcommand: Verb, target: &Target, format: Format) -> anyhow::Result<Outcome> {
-    subcommand.run_in(target, Project::find(None)?.as_ref(), format).await
-}
-
 impl Verb {
-    pub(crate) async fn run_in(
+    pub(crate) async fn run(
         self,
         target: &Target,
         project: Option<&Project>,

@@ -21,7 +21,7 @@ use streams::Folder;
 
 /// The subcommands of `nats`.
 #[derive(Debug, Clone, Subcommand)]
-pub enum Verb {
+pub(crate) enum Verb {
     /// Print nats/users.json with the least permissions that each service needs, derived from the catalogue
     Permissions(Permissions),
     /// Generate a key for each user that has none, and print the public keys as values for the Helm chart `mesh`
@@ -30,7 +30,7 @@ pub enum Verb {
 
 /// The arguments of `nats permissions`.
 #[derive(Debug, Clone, Args)]
-pub struct Permissions {
+pub(crate) struct Permissions {
     /// Instead of printing, compare with this file, or with the folder's users.json; exits 1 if they differ
     #[arg(long, value_name = "FILE", num_args = 0..=1)]
     check: Option<Option<PathBuf>>,
@@ -57,16 +57,8 @@ struct Comparison {
     differing_users: Vec<String>,
 }
 
-/// Runs the subcommand on the given folders, or else on the project in the working directory.
-///
-/// # Errors
-/// When the catalogue or the declaration cannot be read.
-pub fn run(subcommand: Verb, format: Format) -> anyhow::Result<Outcome> {
-    subcommand.run_on(&Sources::local(Project::find(None)?), format)
-}
-
 impl Verb {
-    /// Like [`run`], for the project or mesh that the command line selects.
+    /// Runs the subcommand for the project or mesh that the command line selects.
     pub(crate) async fn run_for(self, selection: &Selection, format: Format) -> anyhow::Result<Outcome> {
         // Users are created before their server runs, so do not connect to it when the flags define the users.
         let users_from_flags = match &self {

@@ -118,7 +118,7 @@ impl MeshClient for Client {
         heartbeats: &BTreeMap<String, Vec<Heartbeat>>,
         timeout: Duration,
     ) -> BTreeMap<String, Evidence> {
-        evidence::gather_with(&self.broker, timelines, services, heartbeats, timeout).await
+        evidence::gather(&self.broker, timelines, services, heartbeats, timeout).await
     }
 
     async fn is_down(&self, service: &str) -> bool {

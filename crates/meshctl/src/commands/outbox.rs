@@ -19,7 +19,7 @@ use serde_json::{Map, Value, json};
 
 /// The subcommands of `outbox`.
 #[derive(Debug, Clone, Subcommand)]
-pub enum Verb {
+pub(crate) enum Verb {
     /// Show each outbox's backlog, its age and what blocks it; exits 1 if an event has exhausted its retries
     Status(Status),
     /// Show where an event is and what blocks it; exits 1 if the event is unknown
@@ -30,66 +30,63 @@ pub enum Verb {
 
 /// The arguments of `outbox status`.
 #[derive(Debug, Clone, Args)]
-pub struct Status {
+pub(crate) struct Status {
     /// The service [default: all]
     service: Option<String>,
 }
 
 /// The outbox status that a service reports. Unknown fields are passed through to JSON output.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct Outbox {
+pub(crate) struct Outbox {
     /// The service.
-    pub service: String,
+    pub(crate) service: String,
     /// The number of unpublished events.
-    pub pending: u64,
+    pub(crate) pending: u64,
     /// The age of the oldest unpublished event.
-    pub oldest_pending_seconds: f64,
+    pub(crate) oldest_pending_seconds: f64,
     /// The number of events that exhausted their retries.
-    pub failed: u64,
+    pub(crate) failed: u64,
     /// The relay leases, by bucket group.
     #[serde(default)]
-    pub groups: Vec<Group>,
+    pub(crate) groups: Vec<Group>,
     /// Keys whose next event failed and will be retried.
     #[serde(default)]
-    pub backing_off: Vec<BlockingEvent>,
+    pub(crate) backing_off: Vec<BlockingEvent>,
     /// Events that exhausted their retries; later events of their keys wait behind them.
     #[serde(default)]
-    pub dead: Vec<BlockingEvent>,
+    pub(crate) dead: Vec<BlockingEvent>,
     /// The reply's other fields.
     #[serde(flatten)]
-    pub rest: Map<String, Value>,
+    pub(crate) rest: Map<String, Value>,
 }
 
 /// The lease on one bucket group.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct Group {
+pub(crate) struct Group {
     /// The label of the instance that holds the lease, if any.
-    pub label: Option<String>,
+    pub(crate) label: Option<String>,
     /// Negative when the lease has expired.
-    pub expires_in_seconds: Option<f64>,
+    pub(crate) expires_in_seconds: Option<f64>,
     /// The reply's other fields.
     #[serde(flatten)]
-    pub rest: Map<String, Value>,
+    pub(crate) rest: Map<String, Value>,
 }
 
 /// An event that blocks its key.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct BlockingEvent {
+pub(crate) struct BlockingEvent {
     /// The key.
-    pub key: String,
+    pub(crate) key: String,
     /// Publish attempts so far.
-    pub attempts: i64,
+    pub(crate) attempts: i64,
     /// The last error of an event that will be retried.
-    pub last_error: Option<String>,
+    pub(crate) last_error: Option<String>,
     /// The last error of an event that exhausted its retries.
-    pub error: Option<String>,
+    pub(crate) error: Option<String>,
     /// The reply's other fields.
     #[serde(flatten)]
-    pub rest: Map<String, Value>,
+    pub(crate) rest: Map<String, Value>,
 }
-
-#[doc(hidden)]
-pub use BlockingEvent as Held;
 
 /// The outbox statuses of the queried services.
 #[derive(Debug, Serialize)]
@@ -100,7 +97,7 @@ struct Outboxes(Vec<Outbox>);
 ///
 /// # Errors
 /// When a service does not answer.
-pub async fn run(subcommand: Verb, target: &Target, format: Format) -> anyhow::Result<Outcome> {
+pub(crate) async fn run(subcommand: Verb, target: &Target, format: Format) -> anyhow::Result<Outcome> {
     let broker = Broker::connect(target, OPERATOR).await?;
     match subcommand {
         Verb::Status(status) => status.run(&broker, format).await,
@@ -121,7 +118,7 @@ impl Status {
 
 impl Outbox {
     /// The number of bucket groups that no relay holds.
-    pub fn abandoned_groups(&self) -> usize {
+    pub(crate) fn abandoned_groups(&self) -> usize {
         let abandoned = |group: &&Group| group.expires_in_seconds.is_none_or(|seconds| seconds < 0.0);
         self.groups.iter().filter(abandoned).count()
     }

@@ -41,7 +41,7 @@ two minutes.";
 /// The arguments of `reconcile`.
 #[derive(Debug, Clone, Args)]
 #[command(after_long_help = DETAILS)]
-pub struct Reconcile {
+pub(crate) struct Reconcile {
     /// The service [default: all]
     #[arg(long)]
     service: Option<String>,
@@ -52,26 +52,26 @@ pub struct Reconcile {
 
 /// The last reconciliation that a service reports. Unknown fields are passed through to JSON output.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct Comparison {
+pub(crate) struct Comparison {
     /// The service.
-    pub service: String,
+    pub(crate) service: String,
     /// `never`, `waiting` (requested, not started), `running` or `done`.
-    pub state: String,
+    pub(crate) state: String,
     /// The trigger of the comparison.
-    pub cause: Option<String>,
+    pub(crate) cause: Option<String>,
     /// The number of events compared.
-    pub checked: u64,
+    pub(crate) checked: u64,
     /// How many of them were missing from the stream.
-    pub lost: u64,
+    pub(crate) lost: u64,
     /// How many of them were republished.
-    pub republished: u64,
+    pub(crate) republished: u64,
     /// The error that stopped the comparison.
-    pub error: Option<String>,
+    pub(crate) error: Option<String>,
     /// Seconds since every acknowledged event was last accounted for.
-    pub verified_seconds_ago: Option<f64>,
+    pub(crate) verified_seconds_ago: Option<f64>,
     /// The reply's other fields.
     #[serde(flatten)]
-    pub rest: Map<String, Value>,
+    pub(crate) rest: Map<String, Value>,
 }
 
 /// The comparisons of the queried services.
@@ -84,7 +84,7 @@ impl Reconcile {
     ///
     /// # Errors
     /// When a service does not answer, or its comparison stalls.
-    pub async fn run(self, target: &Target, format: Format) -> anyhow::Result<Outcome> {
+    pub(crate) async fn run(self, target: &Target, format: Format) -> anyhow::Result<Outcome> {
         let broker = Broker::connect(target, OPERATOR).await?;
         // Start the comparison in all services first, then wait for each in turn.
         let question = json!(ReconcileRequest { run: !self.last });

@@ -43,7 +43,7 @@ use verdict::{Baseline, Code, Evidence};
 use written::{baseline, written};
 
 /// The end of `replay --help`: its notes, and the exit codes.
-pub const EXIT_CODES: &str = concat!(
+pub(crate) const EXIT_CODES: &str = concat!(
     include_str!("replay/help.txt"),
     "
 Exit codes:
@@ -57,7 +57,7 @@ Exit codes:
 
 /// The arguments of `replay`.
 #[derive(Debug, Clone, Default, Args)]
-pub struct Replay {
+pub(crate) struct Replay {
     /// Captures, or plain event logs: the output of `flows tail --json`, or CloudEvents in JSON
     #[arg(value_name = "FILE", required = true)]
     files: Vec<PathBuf>,
@@ -120,7 +120,7 @@ impl Replay {
     /// # Errors
     /// A usage error for an invalid file; unreachable for a sandbox that does not start or become idle; [`CannotTell`] if only
     /// flows with an incomplete capture differ.
-    pub async fn run(self, selection: &Selection, format: Format) -> anyhow::Result<Outcome> {
+    pub(crate) async fn run(self, selection: &Selection, format: Format) -> anyhow::Result<Outcome> {
         if self.markdown && format == Format::Json {
             return Err(Failure::usage("give either --markdown or --json"));
         }

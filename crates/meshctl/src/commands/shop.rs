@@ -4,9 +4,9 @@
 pub(crate) mod contracts;
 mod demo;
 pub mod demo_data;
-pub(crate) mod http;
-pub mod load;
-pub mod order;
+pub mod http;
+mod load;
+mod order;
 pub mod services;
 mod token;
 

@@ -9,14 +9,13 @@ mod replies;
 mod retention;
 
 use async_nats::jetstream::consumer::PullConsumer;
+use client::broker::{Broker, RequestError};
 use fixtures::{
     PATIENCE, applies, broker, client, declared, open_server, plan, publish_event, refuses, round_trip, server,
 };
 use futures_util::{FutureExt, StreamExt};
-use meshctl::broker::{Broker, RequestError};
-use meshctl::declaration::Declaration;
-use meshctl::permissions::OPERATOR;
-use meshctl::streams;
+use project::nats::Declaration;
+use project::permissions::OPERATOR;
 use serde_json::{Value, json};
 use testkit::{Nats, NatsOptions, wait};
 

@@ -13,18 +13,17 @@ use std::time::Duration;
 
 use async_nats::jetstream::consumer::PullConsumer;
 use charts::{Helm, Values};
+use client::broker::Broker;
+use client::operation::Operation;
+use client::target::{NatsTls, Target};
 use fixtures::{
     PATIENCE, applies, broker, client, connect, declared, open_server, pending, plan, publish_event, refuses,
     round_trip, server, target,
 };
 use futures_util::StreamExt;
-use meshctl::broker::Broker;
-use meshctl::dev::servers::nats_users;
-use meshctl::operation::Operation;
 use meshctl::outcome::Failure;
-use meshctl::permissions::OPERATOR;
-use meshctl::streams;
-use meshctl::target::{NatsTls, Target};
+use project::permissions::OPERATOR;
+use sandbox::users::nats_users;
 use serde_json::{Value, json};
 use testkit::install::HelmMajor;
 use testkit::{Nats, NatsCluster, NatsOptions, wait};
@@ -173,8 +172,8 @@ async fn polling_stops_when_an_operation_stalls() {
 #[tokio::test]
 async fn a_jetstream_domain_is_reached_from_a_leaf_node_with_the_generated_permissions() {
     let (hub, at_hub) = open_server(NatsOptions::new().hub()).await;
-    let mut users = meshctl::declaration::Users { users: declared().users };
-    meshctl::permissions::extend_to_domain(&mut users, &nats_rules::Api::of_domain("hub").unwrap());
+    let mut users = project::nats::Users { users: declared().users };
+    project::permissions::extend_to_domain(&mut users, &nats_rules::Api::of_domain("hub").unwrap());
     let leaf = hub.start_leaf(NatsOptions::new().users(nats_users(&users.users))).await.unwrap();
     let in_domain = async |user| {
         let nats_url = format!("{}?domain=hub", leaf.url());

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use async_nats::{HeaderMap, jetstream};
 use caller::{Caller, answer_as, restricted_server};
-use meshctl::declaration::Declaration;
+use project::nats::Declaration;
 use serde_json::{Value, json};
 use testkit::{Nats, NatsCluster, NatsOptions, wait};
 use tokio::io::{AsyncBufReadExt, BufReader, Lines};

@@ -55,7 +55,7 @@ fn collect(services: &[ServiceEntry], schemas: Schemas) -> Vec<DeclaredEvent> {
         versions.entry(event, major).schema = Some(schema);
     }
     for entry in services {
-        for declared in &entry.facts {
+        for declared in &entry.events {
             versions.entry(without_version(&declared.event_type), declared.event_type.major).published = true;
         }
         for reaction in &entry.reactions {

@@ -238,7 +238,7 @@ impl Context<'_> {
             name: if act.is_some() { "Operator's act".to_owned() } else { display_name(event.qualified_name()) },
             event_type: newer.map_or(&event.event_type, |newer| &newer.event_type).clone(),
             service: event.service.clone(),
-            handler: event.speaker.clone(),
+            handler: event.publisher.clone(),
             key: mask.text(&event.key),
             time: Time(event.time),
             offset_ms: event.time.unix_millis() - timeline.started_at.unix_millis(),
@@ -263,7 +263,7 @@ impl Context<'_> {
 fn fold(page: &mut MessagePage, flow_id: Uuid, model: &Model, now: Timestamp) -> Vec<TimelineEvent> {
     let messages = std::mem::take(&mut page.events);
     let hops: HashMap<Uuid, usize> = messages.iter().map(|it| (it.metadata.id, it.metadata.hops as usize)).collect();
-    let mut events = Timeline::of(flow_id, messages, &model.kinds, now).map(|it| it.facts).unwrap_or_default();
+    let mut events = Timeline::of(flow_id, messages, &model.kinds, now).map(|it| it.events).unwrap_or_default();
     if page.previous.is_some() {
         // A chain of causes may start on an earlier page.
         for event in &mut events {

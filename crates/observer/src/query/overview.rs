@@ -62,7 +62,7 @@ impl Observer {
         let rate = |event: &str| rates.get(event).copied().unwrap_or_default();
         let (mut events, mut edges) = (Vec::<GraphEvent>::new(), Vec::new());
         for entry in &model.declarations.services {
-            for declared in &entry.facts {
+            for declared in &entry.events {
                 let event = declared.event_type.qualified_name();
                 if events.iter().all(|known| known.event != event) {
                     let roles = serde_json::from_value(serde_json::json!(declared.outcome)).unwrap_or_default();

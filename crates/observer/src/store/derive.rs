@@ -35,7 +35,7 @@ pub(crate) struct Derived {
 impl Derived {
     fn short(flow_id: Uuid, events: Vec<RecordedEvent>, kinds: &Kinds, now: Timestamp) -> Option<Self> {
         let timeline = Timeline::of(flow_id, events, kinds, now)?;
-        Some(Self { event_count: timeline.facts.len() as u64, timeline, has_unmatched_parts: false })
+        Some(Self { event_count: timeline.events.len() as u64, timeline, has_unmatched_parts: false })
     }
 }
 
@@ -175,7 +175,7 @@ impl Outlined {
         let Some(mut timeline) = self.outline.timeline(self.flow_id, sample, kinds, now) else { return Ok(None) };
         let event_count = self.outline.event_count();
         // A delivery of an event outside the sample may still move the flow.
-        timeline.unread = event_count.checked_sub(timeline.facts.len() as u64).filter(|unread| *unread > 0);
+        timeline.unread = event_count.checked_sub(timeline.events.len() as u64).filter(|unread| *unread > 0);
         Ok(Some(Derived { timeline, event_count, has_unmatched_parts }))
     }
 

@@ -112,7 +112,7 @@ impl Explanation {
         let waited = now.unix_millis() - timeline.started_at.unix_millis() - timeline.duration_ms;
         let longest = if waits.verdict == Verdict::Resting { RESTING_EVERY_MS_MAX } else { EXPLAIN_EVERY_MS_MAX };
         // Asking about a flow takes time in proportion to its events, so the pause is at least a millisecond for each.
-        let pause = (waited / 10).max(signed(timeline.facts.len() as u64)).clamp(EXPLAIN_AFTER_MS, longest);
+        let pause = (waited / 10).max(signed(timeline.events.len() as u64)).clamp(EXPLAIN_AFTER_MS, longest);
         let until_due = waits.scheduled.iter().map(|event| event.due_at.unix_millis() - now.unix_millis()).min();
         let pause = pause.min(until_due.unwrap_or(i64::MAX).max(EXPLAIN_EVERY_MS_MAX));
         Self {
@@ -154,8 +154,8 @@ impl FlowRecord {
         let parts = timeline.parts();
         let leading = Parts::leading(&parts);
         let step = leading.map(|parts| &parts.step).or(timeline.expected.first());
-        let events: BTreeSet<&str> = timeline.facts.iter().map(flows::TimelineEvent::qualified_name).collect();
-        let last_event = timeline.facts.iter().rfind(|event| !event.is_act()).or(timeline.facts.last());
+        let events: BTreeSet<&str> = timeline.events.iter().map(flows::TimelineEvent::qualified_name).collect();
+        let last_event = timeline.events.iter().rfind(|event| !event.is_act()).or(timeline.events.last());
         Self {
             flow_id: timeline.flow_id,
             category: Category {
@@ -202,5 +202,5 @@ impl FlowRecord {
 }
 
 fn last_sequence(timeline: &Timeline) -> i64 {
-    signed(timeline.facts.iter().map(flows::TimelineEvent::last_place).max().unwrap_or_default())
+    signed(timeline.events.iter().map(flows::TimelineEvent::last_place).max().unwrap_or_default())
 }

@@ -40,7 +40,7 @@ pub struct ContractFolder {
 #[derive(Debug, Clone)]
 pub struct SchemaFile {
     /// `<domain>.<event>`.
-    pub fact: String,
+    pub event: String,
     /// The major version.
     pub major: u16,
     /// The revision, which counts additive changes.
@@ -54,7 +54,7 @@ pub struct SchemaFile {
 impl SchemaFile {
     /// `<domain>.<event>.v<major>`.
     pub fn type_name(&self) -> String {
-        format!("{}.v{}", self.fact, self.major)
+        format!("{}.v{}", self.event, self.major)
     }
 }
 
@@ -62,7 +62,7 @@ impl SchemaFile {
 #[derive(Debug, Clone)]
 pub struct SampleFile {
     /// `<domain>.<event>`.
-    pub fact: String,
+    pub event: String,
     /// The major version.
     pub major: u16,
     /// Path below `schemas`.
@@ -105,7 +105,7 @@ impl ContractFolder {
         for (name, bytes) in files.below("schemas").filter(|(name, _)| *name != LOCK) {
             folder.take(files, name, bytes)?;
         }
-        folder.schemas.sort_by(|a, b| (&a.fact, a.major, a.revision).cmp(&(&b.fact, b.major, b.revision)));
+        folder.schemas.sort_by(|a, b| (&a.event, a.major, a.revision).cmp(&(&b.event, b.major, b.revision)));
         Ok(folder)
     }
 
@@ -118,10 +118,10 @@ impl ContractFolder {
         match place(name) {
             Some(Place::Schema(event, major, revision)) => {
                 let (event, schema) = (event.to_owned(), read_schema(files, &format!("schemas/{name}"))?);
-                self.schemas.push(SchemaFile { fact: event, major, revision, name: name.to_owned(), schema });
+                self.schemas.push(SchemaFile { event, major, revision, name: name.to_owned(), schema });
             }
             Some(Place::Sample(event, major)) => {
-                self.samples.push(SampleFile { fact: event.to_owned(), major, name: name.to_owned(), body });
+                self.samples.push(SampleFile { event: event.to_owned(), major, name: name.to_owned(), body });
             }
             None => self.strays.push(name.to_owned()),
         }
@@ -130,18 +130,19 @@ impl ContractFolder {
 
     /// Whether it was installed without the schemas and needs that its catalogue names, as by an earlier release's Helm values.
     pub fn is_unchecked(&self) -> bool {
-        let names_some = self.catalogue.services.iter().any(|entry| !entry.facts.is_empty() || !entry.needs.is_empty());
+        let names_some =
+            self.catalogue.services.iter().any(|entry| !entry.events.is_empty() || !entry.needs.is_empty());
         is_installed(&self.path) && names_some && self.schemas.is_empty() && self.needs.is_empty()
     }
 
     /// Each event and major version, once.
-    pub fn facts(&self) -> BTreeSet<(&str, u16)> {
-        self.schemas.iter().map(|schema| (schema.fact.as_str(), schema.major)).collect()
+    pub fn events(&self) -> BTreeSet<(&str, u16)> {
+        self.schemas.iter().map(|schema| (schema.event.as_str(), schema.major)).collect()
     }
 
     /// All revisions of one major version, oldest first.
     pub fn revisions(&self, event: &str, major: u16) -> Vec<&SchemaFile> {
-        self.schemas.iter().filter(|schema| schema.fact == event && schema.major == major).collect()
+        self.schemas.iter().filter(|schema| schema.event == event && schema.major == major).collect()
     }
 
     /// The newest revision of one major version.

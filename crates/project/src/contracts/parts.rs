@@ -52,7 +52,7 @@ impl ContractFiles {
         let types: BTreeSet<String> = majors.iter().map(|major| format!("{event}.v{major}")).collect();
         for (file, _) in self.entries()? {
             self.edit(&file, |entry: &mut ServiceEntry| {
-                entry.facts.retain(|fact| !types.contains(&fact.event_type.to_string()));
+                entry.events.retain(|event| !types.contains(&event.event_type.to_string()));
             })?;
         }
         if self.catalogue()?.event(event).is_none() {

@@ -37,7 +37,7 @@ fn a_user_is_limited_to_its_own_event_subjects_and_inbox() {
             }
         }
         let may_publish = user.permissions.publish.allow.iter().any(|subject| subject.starts_with("evt."));
-        let has_events = services.iter().any(|entry| entry.service == user.name && !entry.facts.is_empty());
+        let has_events = services.iter().any(|entry| entry.service == user.name && !entry.events.is_empty());
         assert_eq!(may_publish, has_events, "{}", user.name);
         if user.name == OPERATOR {
             assert_eq!(user.permissions.subscribe.allow, [">"], "it may read everything");
@@ -76,8 +76,8 @@ fn only_a_service_that_publishes_or_subscribes_may_read_events_by_their_sequence
     };
     for entry in shop_services() {
         assert!(may_read(entry.clone()), "{}", entry.service);
-        assert!(may_read(ServiceEntry { facts: Vec::new(), ..entry.clone() }), "it may have missed deliveries");
-        assert!(!may_read(ServiceEntry { facts: Vec::new(), reactions: Vec::new(), ..entry }));
+        assert!(may_read(ServiceEntry { events: Vec::new(), ..entry.clone() }), "it may have missed deliveries");
+        assert!(!may_read(ServiceEntry { events: Vec::new(), reactions: Vec::new(), ..entry }));
     }
 }
 

@@ -66,7 +66,7 @@ impl Service {
 
     fn of(entry: &ServiceEntry, files: &ContractFiles) -> anyhow::Result<Self> {
         let mut service = Self { name: entry.service.clone(), ..Self::default() };
-        for declared in &entry.facts {
+        for declared in &entry.events {
             let (event, major) = (declared.event_type.qualified_name(), declared.event_type.major);
             let schema = files.schema(&format!("schemas/{event}/v{major}/r{}.schema.json", declared.revision))?;
             service.schemas.extend(schema.map(|schema| (declared.event_type.to_string(), schema)));
@@ -75,7 +75,7 @@ impl Service {
         for (event_type, file) in &entry.needs {
             service.needs.extend(files.schema(file)?.map(|need| (event_type.clone(), need)));
         }
-        service.has_fields = service.schemas.len() == entry.facts.len();
+        service.has_fields = service.schemas.len() == entry.events.len();
         service.emitted.extend(entry.actions.iter().flat_map(|action| action.emits.clone()));
         let mut subscriptions = BTreeSet::new();
         for reaction in &entry.reactions {

@@ -62,7 +62,7 @@ impl Demand {
 
     /// The lines in the form that events carry.
     #[must_use]
-    pub fn to_fact(&self) -> Vec<StockLine> {
+    pub fn to_stock_lines(&self) -> Vec<StockLine> {
         self.0.iter().map(|line| StockLine { sku: line.sku.clone(), quantity: line.quantity }).collect()
     }
 }

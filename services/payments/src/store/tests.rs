@@ -2,7 +2,7 @@
 
 use uuid::Uuid;
 
-use super::{decline_blocked, insert_blocked, insert_charged, insert_declined, lock, refund};
+use super::{decline_blocked, insert_blocked, insert_decided, lock, refund};
 use crate::domain::{Bill, Charge, Payment};
 use crate::testing::{database, euros, impatient, violation};
 
@@ -19,7 +19,7 @@ async fn a_charge_is_refunded_once_and_only_by_its_payment_id() {
     let database = database().await;
     let connection = &mut database.pool().acquire().await.unwrap();
     assert_eq!(lock(connection, ORDER).await.unwrap(), None);
-    insert_charged(connection, ORDER, &charge()).await.unwrap();
+    insert_decided(connection, ORDER, Some(&charge()), None).await.unwrap();
     assert_eq!(lock(connection, ORDER).await.unwrap(), Some(Payment::Charged(charge())));
 
     let other = refund(connection, ORDER, Uuid::from_u128(9), REFUND).await;
@@ -58,17 +58,17 @@ async fn only_one_of_two_first_decisions_about_an_order_is_kept() {
     let database = database().await;
     let taken = || ("23505".to_owned(), Some("payment_pkey".to_owned()));
     let connection = &mut database.pool().acquire().await.unwrap();
-    insert_declined(connection, ORDER).await.unwrap();
-    assert_eq!(violation(insert_charged(connection, ORDER, &charge()).await), taken());
+    insert_decided(connection, ORDER, None, None).await.unwrap();
+    assert_eq!(violation(insert_decided(connection, ORDER, Some(&charge()), None).await), taken());
     assert_eq!(violation(insert_blocked(connection, ORDER).await), taken());
-    assert_eq!(violation(insert_declined(connection, ORDER).await), taken());
+    assert_eq!(violation(insert_decided(connection, ORDER, None, None).await), taken());
 }
 
 #[tokio::test]
 async fn constraints_reject_invalid_payments() {
     let database = database().await;
     let connection = &mut database.pool().acquire().await.unwrap();
-    insert_charged(connection, ORDER, &charge()).await.unwrap();
+    insert_decided(connection, ORDER, Some(&charge()), None).await.unwrap();
     insert_blocked(connection, Uuid::from_u128(8)).await.unwrap();
     let cases = [
         ("update payment set payment_id = null where state = 'charged'", "payment_amount_check"),

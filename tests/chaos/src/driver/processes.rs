@@ -66,7 +66,7 @@ impl Run<'_> {
             Fault::DiskFull { millis } => self.fill_disk(*millis).await,
             Fault::WritesFail { millis } => self.fail_writes(*millis).await,
             Fault::FlushesFail { millis } => self.fail_flushes(*millis).await,
-            Fault::FirstFactsRefused { millis } => self.refuse_first_events(*millis).await,
+            Fault::FirstEventsRefused { millis } => self.refuse_first_events(*millis).await,
             Fault::Reversed { service } => self.reverse(*service).await,
             Fault::Duplicates { copies } => self.store_again(*copies).await,
             Fault::Burst { copies } => self.store_burst(*copies).await,
@@ -77,7 +77,7 @@ impl Run<'_> {
             Fault::Redriven => self.redriven().await,
             Fault::DurableRecreated { service } => self.recreate_durable(*service).await,
             Fault::StoreRolledBack { millis } => self.roll_back(*millis).await,
-            Fault::FactsDeleted { facts: events } => self.delete_events(*events).await,
+            Fault::EventsDeleted { events } => self.delete_events(*events).await,
             Fault::StreamRecreated => self.recreate_stream().await,
         }
     }

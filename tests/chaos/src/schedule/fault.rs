@@ -157,7 +157,7 @@ pub(crate) enum Fault {
     /// Every flush of a nats-server fails, and its writes do not; it is restarted.
     FlushesFail { millis: u64 },
     /// The stream rejects `OrderCreated` for a while, but accepts every later event type.
-    FirstFactsRefused { millis: u64 },
+    FirstEventsRefused { millis: u64 },
     /// A service without order across replicas receives the events of some orders in reverse.
     Reversed { service: Service },
     /// Events that the seed selects are stored again under their ids.
@@ -179,7 +179,7 @@ pub(crate) enum Fault {
     /// The broker's store is copied and restored `millis` later, which loses everything acknowledged in between.
     StoreRolledBack { millis: u64 },
     /// Random events are deleted from the stream, the nats-servers are restarted, and the services are asked to reconcile.
-    FactsDeleted { facts: u32 },
+    EventsDeleted { events: u32 },
     /// The stream and its durable consumers are deleted and recreated empty.
     StreamRecreated,
 }
@@ -197,7 +197,7 @@ impl Fault {
             self,
             Fault::StoreRolledBack { .. }
                 | Fault::NodesRolledBack { .. }
-                | Fault::FactsDeleted { .. }
+                | Fault::EventsDeleted { .. }
                 | Fault::StreamRecreated
                 | Fault::Poison { .. }
                 | Fault::Redriven

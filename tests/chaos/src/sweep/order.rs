@@ -15,7 +15,7 @@ pub(super) fn all(lists: &mut Lists) {
     alone("a commit is a minute late".to_owned(), minute);
     alone(
         "the stream takes later events of an order and not the first".to_owned(),
-        Fault::FirstFactsRefused { millis: 3_000 },
+        Fault::FirstEventsRefused { millis: 3_000 },
     );
     // Not for orders: while it is disconnected from NATS it publishes nothing, so no events come back for it to consume.
     for service in [Service::Payments, Service::Inventory] {

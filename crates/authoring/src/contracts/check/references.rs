@@ -105,7 +105,7 @@ pub(crate) fn unlisted(files: &ContractFiles, folder: &ContractFolder) -> anyhow
 }
 
 fn newest(folder: &ContractFolder) -> impl Iterator<Item = &SchemaFile> {
-    folder.facts().into_iter().filter_map(|(event, major)| folder.newest(event, major))
+    folder.events().into_iter().filter_map(|(event, major)| folder.newest(event, major))
 }
 
 /// Checks the keyword `x-event`.
@@ -131,7 +131,7 @@ fn about(file: &SchemaFile, folder: &ContractFolder) -> Vec<Problem> {
         problems.push((NAME, pointer, format!("`{role}` is no outcome: {}", about_advice(role, OUTCOMES))));
     }
     // A stream may still hold the fields of older versions.
-    let versions = folder.schemas.iter().filter(|other| other.fact == file.fact);
+    let versions = folder.schemas.iter().filter(|other| other.event == file.event);
     let known: BTreeSet<&str> = versions.flat_map(|other| fields(&other.schema)).collect();
     let has_unlisted_fields =
         subschemas(&file.schema).iter().any(|(_, it)| it["type"] == "object" && it["properties"].is_null());
@@ -149,8 +149,8 @@ fn about(file: &SchemaFile, folder: &ContractFolder) -> Vec<Problem> {
             "write x-event.undone_by as one <domain>.<event>".to_owned(),
         ));
     }
-    let undo = about["undone_by"].as_str().filter(|undo| undo.split('.').next() == file.fact.split('.').next());
-    let events: BTreeSet<&str> = folder.facts().into_iter().map(|(event, _)| event).collect();
+    let undo = about["undone_by"].as_str().filter(|undo| undo.split('.').next() == file.event.split('.').next());
+    let events: BTreeSet<&str> = folder.events().into_iter().map(|(event, _)| event).collect();
     if let Some(undo) = undo.filter(|undo| !events.contains(undo)) {
         let problem = format!("x-event.undone_by names `{undo}`, which has no schema: {}", advice(undo, events));
         problems.push((NAME, "/x-event/undone_by".to_owned(), problem));

@@ -9,7 +9,7 @@ use crate::graph::Finding;
 /// can read new events.
 pub(super) fn check(folder: &ContractFolder) -> Vec<Finding> {
     let mut findings = Vec::new();
-    for (event, major) in folder.facts() {
+    for (event, major) in folder.events() {
         let samples = of(folder, event, major);
         if samples.is_empty() {
             findings.push(Finding::error(
@@ -26,7 +26,7 @@ pub(super) fn check(folder: &ContractFolder) -> Vec<Finding> {
         findings.extend(samples.iter().filter_map(|sample| publishable(sample)));
     }
     for sample in &folder.samples {
-        if folder.newest(&sample.fact, sample.major).is_none() {
+        if folder.newest(&sample.event, sample.major).is_none() {
             findings.push(Finding::error("misplaced", &sample.name, "there is no schema beside it"));
         }
     }
@@ -39,7 +39,7 @@ pub(super) fn satisfy(folder: &ContractFolder, event: &str, major: u16, need: &V
 }
 
 fn of<'a>(folder: &'a ContractFolder, event: &str, major: u16) -> Vec<&'a SampleFile> {
-    folder.samples.iter().filter(|sample| sample.fact == event && sample.major == major).collect()
+    folder.samples.iter().filter(|sample| sample.event == event && sample.major == major).collect()
 }
 
 fn satisfied(samples: &[&SampleFile], schema: &Value, rule: &'static str, schema_name: &str) -> Vec<Finding> {

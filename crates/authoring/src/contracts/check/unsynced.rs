@@ -57,7 +57,7 @@ fn agree(declared: &Subscribers, entry: &ServiceEntry, catalogue: &Catalogue, ro
     has_subscribers
         && has_publishers
         && (declared.subscribers.len(), declared.publishers.len()) == (entry.reactions.len(), entry.actions.len())
-        && declared.emitters().into_keys().all(|event| entry.facts.iter().any(|known| known.event_type == *event))
+        && declared.emitters().into_keys().all(|event| entry.events.iter().any(|known| known.event_type == *event))
         && declared.flows.iter().all(|flow| catalogue.flows.contains(flow))
         && declared.roles.marks() == roles.of_service(&entry.service).marks()
 }

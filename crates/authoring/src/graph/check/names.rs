@@ -8,7 +8,7 @@ use contracts::{Flow, OutcomeKind};
 use project::catalogue::Catalogue;
 
 use super::{Finding, Severity};
-use crate::graph::model::{FactNode, Graph};
+use crate::graph::model::{EventNode, Graph};
 
 pub(super) fn check(catalogue: &Catalogue, graph: &Graph) -> Vec<Finding> {
     let mut findings = Vec::new();
@@ -19,7 +19,7 @@ pub(super) fn check(catalogue: &Catalogue, graph: &Graph) -> Vec<Finding> {
         if !services.insert(service) {
             findings.push(Finding::error("service-twice", service, "two files describe it"));
         }
-        for event in entry.facts.iter().filter(|event| event.event_type.domain != *service) {
+        for event in entry.events.iter().filter(|event| event.event_type.domain != *service) {
             let detail = format!("{service} declares it, and only {} may publish it", event.event_type.domain);
             findings.push(Finding::error("foreign-fact", event.event_type.qualified_name(), detail));
         }
@@ -39,8 +39,8 @@ pub(super) fn check(catalogue: &Catalogue, graph: &Graph) -> Vec<Finding> {
         }
     }
     // A project that only publishes notes for other teams has no flow to begin.
-    let has_flow = graph.facts.iter().flat_map(|event| &event.outcome).any(|role| *role != OutcomeKind::Note);
-    if has_flow && !graph.facts.iter().any(|event| event.is(OutcomeKind::Entry)) {
+    let has_flow = graph.events.iter().flat_map(|event| &event.outcome).any(|role| *role != OutcomeKind::Note);
+    if has_flow && !graph.events.iter().any(|event| event.is(OutcomeKind::Entry)) {
         // Without an entry event, every path check would pass vacuously.
         findings.push(Finding::error("no-entry", "catalogue", "no event begins a flow"));
     }
@@ -50,12 +50,12 @@ pub(super) fn check(catalogue: &Catalogue, graph: &Graph) -> Vec<Finding> {
 /// Checks the events that a flow's steps name. A step that a misspelt event opens would never be late.
 pub(super) fn of_flow(graph: &Graph, flow: &Flow) -> Vec<Finding> {
     let named = flow.steps.iter().flat_map(|step| std::iter::once(&step.after).chain(&step.given).chain(&step.expect));
-    let unknown: BTreeSet<&String> = named.filter(|event| graph.fact(event).is_none()).collect();
+    let unknown: BTreeSet<&String> = named.filter(|event| graph.event(event).is_none()).collect();
     let finding = |event: &String| {
-        let advice = advice(event, graph.facts.iter().map(|known| known.fact.as_str()));
+        let advice = advice(event, graph.events.iter().map(|known| known.name.as_str()));
         let detail = format!("a step names {event}, which no service declares: {advice}");
         // The catalogue of another team may not have been named.
-        let is_ours = graph.facts.iter().any(|known| event.split('.').next() == Some(known.service.as_str()));
+        let is_ours = graph.events.iter().any(|known| event.split('.').next() == Some(known.service.as_str()));
         let severity = if is_ours || advice.ends_with('?') { Severity::Error } else { Severity::Warning };
         Finding { severity, ..Finding::error("unknown-fact", &flow.name, detail) }
     };
@@ -65,7 +65,7 @@ pub(super) fn of_flow(graph: &Graph, flow: &Flow) -> Vec<Finding> {
 /// Checks that a subscriber reads exactly one major version, and that this version is published.
 fn majors(graph: &Graph, name: &str, reaction: &Reaction) -> Vec<Finding> {
     let mut findings = Vec::new();
-    let Some(event) = graph.fact(&reaction.on) else {
+    let Some(event) = graph.event(&reaction.on) else {
         let detail = format!("it subscribes to {}, which no service declares", reaction.on);
         return vec![Finding::error("unknown-fact", name, detail)];
     };
@@ -85,7 +85,7 @@ fn majors(graph: &Graph, name: &str, reaction: &Reaction) -> Vec<Finding> {
 }
 
 /// Checks that a subscriber upcasts only older major versions, and all of those that are still published.
-fn upcasts(event: &FactNode, name: &str, reaction: &Reaction) -> Vec<Finding> {
+fn upcasts(event: &EventNode, name: &str, reaction: &Reaction) -> Vec<Finding> {
     let [read] = reaction.majors[..] else { return Vec::new() };
     let mut findings = Vec::new();
     for major in reaction.lifts.iter().filter(|major| **major >= read) {
@@ -105,7 +105,7 @@ fn upcasts(event: &FactNode, name: &str, reaction: &Reaction) -> Vec<Finding> {
 
 fn emitted(graph: &Graph, service: &str, publisher: &str, event: &str) -> Option<Finding> {
     let name = format!("{service}/{publisher}");
-    match graph.fact(event) {
+    match graph.event(event) {
         None => Some(Finding::error("unknown-fact", name, format!("it publishes {event}, which no service declares"))),
         Some(declared) if declared.service != service => {
             let detail = format!("it publishes {event}, which belongs to {}", declared.service);

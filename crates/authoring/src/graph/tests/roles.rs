@@ -22,7 +22,7 @@ fn service(lines: &str) -> (Catalogue, Roles) {
             for mark in marks {
                 roles.merge(serde_json::from_value(json!({ mark: qualified(name) })).unwrap());
             }
-            let mut event = fact(&format!("a.{name}"), &outcome);
+            let mut event = event(&format!("a.{name}"), &outcome);
             if outcome.contains(&"effect") {
                 event["undone_by"] = json!(format!("a.un{name}"));
             }

@@ -16,8 +16,6 @@
 #![expect(clippy::disallowed_macros, reason = "the one place where metric names meet the macros")]
 
 mod background;
-#[doc(hidden)]
-mod compat;
 mod exposition;
 mod name;
 mod usage;
@@ -29,8 +27,6 @@ use ::metrics::{counter, gauge, histogram};
 pub(crate) use background::{
     background_failing, janitor_deleted, janitor_dropped, janitor_failed, reconcile_failed, reconciled, rolled_back,
 };
-#[doc(hidden)]
-pub use compat::Metric;
 pub use exposition::{Exposition, InstallError, install};
 use name::Name;
 pub use name::{Definition, Kind, definitions};

@@ -272,7 +272,7 @@ impl Tx {
         lineage: &Lineage<'_>,
     ) -> Result<Metadata, PublishError> {
         if E::DOMAIN != context.name {
-            return Err(PublishError::ForeignFact { domain: E::DOMAIN, service: context.name });
+            return Err(PublishError::ForeignEvent { domain: E::DOMAIN, service: context.name });
         }
         let emitter = lineage.emitter.split_once('/').map_or(lineage.emitter, |(_, name)| name);
         if context.contracts.get().is_some_and(|contracts| !contracts.allows::<E>(emitter)) {

@@ -6,7 +6,7 @@ use serde_json::json;
 use uuid::Uuid;
 
 use crate::fixtures::order::ids_once;
-use crate::fixtures::reconcile::{DAY_NANOS, assert_effects_once, compare, facts, ids, until_settled, until_stored};
+use crate::fixtures::reconcile::{DAY_NANOS, assert_effects_once, compare, events, ids, until_settled, until_stored};
 use crate::probe::{AnswerOpened, service};
 use crate::world::{Stored, World, declare_stream, durable, stream};
 
@@ -16,7 +16,7 @@ async fn a_recreated_stream_gets_all_unexpired_events() {
     aging["max_age"] = json!(10 * DAY_NANOS);
     let world = World::declared(&aging, &durable()).await;
     let running = world.run(service().subscribe(AnswerOpened::always())).await;
-    running.publish(&facts(0..60)).await.unwrap();
+    running.publish(&events(0..60)).await.unwrap();
     until_settled(&world, 60).await;
     let before = world.stored().await;
     sqlx::query("update mesh.outbox_sent set sent_at = now() - interval '11 days' where stream_sequence <= 20")

@@ -16,14 +16,14 @@ use crate::world::{PATIENCE, World};
 pub(super) const EVENTS: u32 = 200;
 
 /// One event for each of many keys.
-fn facts() -> Vec<Opened> {
+fn events() -> Vec<Opened> {
     (1..=EVENTS).map(|n| Opened { id: Uuid::from_u128(n.into()), n }).collect()
 }
 
 /// Leaves [`EVENTS`] events in the stream, which no subscriber has handled.
 pub(super) async fn publish_backlog(world: &World) {
     let publisher = world.run(crate::probe::service()).await;
-    publisher.publish(&facts()).await.unwrap();
+    publisher.publish(&events()).await.unwrap();
     world.until_published().await;
     publisher.stop().await.unwrap();
 }

@@ -7,7 +7,7 @@ use testkit::StoreCopy;
 use uuid::Uuid;
 
 use crate::fixtures::order::{assert_ordered, ids_once};
-use crate::fixtures::reconcile::{DAY_NANOS, assert_effects_once, compare, facts, ids, until_settled, until_stored};
+use crate::fixtures::reconcile::{DAY_NANOS, assert_effects_once, compare, events, ids, until_settled, until_stored};
 use crate::probe::{AnswerOpened, service};
 use crate::world::{Stored, World, durable, execute, stream};
 
@@ -16,10 +16,10 @@ async fn events_lost_in_a_restore_are_republished_with_no_second_effect() {
     let world = World::start().await;
     let subscriber = AnswerOpened::always();
     let running = world.run(service().subscribe(subscriber.clone())).await;
-    running.publish(&facts(0..50)).await.unwrap();
+    running.publish(&events(0..50)).await.unwrap();
     until_settled(&world, 50).await;
     let copy = StoreCopy::take(&world.nats).await.unwrap();
-    running.publish(&facts(50..100)).await.unwrap();
+    running.publish(&events(50..100)).await.unwrap();
     until_settled(&world, 100).await;
     let before = world.stored().await;
     assert_eq!(before.len(), 200, "each event and its answer");
@@ -57,14 +57,14 @@ fn bodies(stored: &[Stored]) -> HashSet<(Uuid, String, String, Vec<u8>)> {
 async fn lost_events_are_republished_after_newer_ones_and_have_one_effect() {
     let world = World::start().await;
     let running = world.run(service().subscribe(AnswerOpened::always())).await;
-    running.publish(&facts(0..20)).await.unwrap();
+    running.publish(&events(0..20)).await.unwrap();
     until_settled(&world, 20).await;
     let copy = StoreCopy::take(&world.nats).await.unwrap();
-    running.publish(&facts(20..60)).await.unwrap();
+    running.publish(&events(20..60)).await.unwrap();
     until_settled(&world, 60).await;
     let before = world.stored().await;
     copy.put_back(&world.nats).await.unwrap();
-    running.publish(&facts(60..80)).await.unwrap();
+    running.publish(&events(60..80)).await.unwrap();
     world.nats.restart().await.unwrap();
 
     let after = until_stored(&world, &ids(&before)).await;
@@ -106,7 +106,7 @@ async fn purged_events_are_republished_unless_they_had_expired() {
     aging["max_age"] = json!(10 * DAY_NANOS);
     let world = World::declared(&aging, &durable()).await;
     let running = world.run(service()).await;
-    running.publish(&facts(0..20)).await.unwrap();
+    running.publish(&events(0..20)).await.unwrap();
     world.until_published().await;
     let before = world.stored().await;
     // No comparison may run between the purge and the restart.

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use testkit::{Nats, NatsOptions, wait};
 
 use crate::fixtures::order::{assert_ordered, ids_once};
-use crate::fixtures::reconcile::{assert_effects_once, compare, facts, ids, until_settled, until_stored};
+use crate::fixtures::reconcile::{assert_effects_once, compare, events, ids, until_settled, until_stored};
 use crate::probe::{AnswerOpened, SERVICE, service};
 use crate::world::{World, declare_stream, durable};
 
@@ -126,14 +126,14 @@ async fn a_promoted_mirror_gets_the_events_that_it_lacks() {
     let mut world = World::around(one).await;
     let subscriber = AnswerOpened::always();
     let running = world.run(service().subscribe(subscriber.clone())).await;
-    running.publish(&facts(0..40)).await.unwrap();
+    running.publish(&events(0..40)).await.unwrap();
     until_settled(&world, 40).await;
     world.nats.admin().await.unwrap().request(ENTRY, "sent".into()).await.unwrap();
     until_copied(&two, name(&stream), 80).await;
     until_copied(&two, name(&bucket), 1).await;
     // Events published from now on do not reach the second site before the first is lost.
     two.term().await.unwrap();
-    running.publish(&facts(40..60)).await.unwrap();
+    running.publish(&events(40..60)).await.unwrap();
     until_settled(&world, 60).await;
     let before = world.stored().await;
     running.stop().await.unwrap();
@@ -162,7 +162,7 @@ async fn a_promoted_mirror_gets_the_events_that_it_lacks() {
     let entry = api(&world.nats, &format!("STREAM.MSG.GET.{}", name(&bucket)), &entry).await;
     assert_eq!(entry["message"]["seq"], 1, "{entry}");
 
-    running.publish(&facts(60..80)).await.unwrap();
+    running.publish(&events(60..80)).await.unwrap();
     until_settled(&world, 80).await;
     running.stop().await.unwrap();
 }

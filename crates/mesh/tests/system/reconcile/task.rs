@@ -2,7 +2,7 @@
 
 use testkit::{StoreCopy, wait};
 
-use crate::fixtures::reconcile::{compare, facts, ids, until_stored};
+use crate::fixtures::reconcile::{compare, events, ids, until_stored};
 use crate::probe::service;
 use crate::world::{PATIENCE, World};
 
@@ -15,7 +15,7 @@ async fn the_lease_holder_runs_every_comparison_and_hands_over_on_shutdown() {
     let first = world.run(service()).await;
     world.until_count(OWNERS, 1).await;
     let second = world.run(service()).await;
-    first.publish(&facts(0..20)).await.unwrap();
+    first.publish(&events(0..20)).await.unwrap();
     world.until_published().await;
     for round in 0..4 {
         let answer = compare(&world).await;
@@ -37,11 +37,11 @@ async fn the_lease_holder_runs_every_comparison_and_hands_over_on_shutdown() {
 async fn a_comparison_that_failed_to_start_is_retried() {
     let world = World::start().await;
     let running = world.run(service()).await;
-    running.publish(&facts(0..20)).await.unwrap();
+    running.publish(&events(0..20)).await.unwrap();
     world.until_published().await;
     compare(&world).await;
     let copy = StoreCopy::take(&world.nats).await.unwrap();
-    running.publish(&facts(20..40)).await.unwrap();
+    running.publish(&events(20..40)).await.unwrap();
     world.until_published().await;
     let before = world.stored().await;
     let refuse = "create sequence refusals;
@@ -51,7 +51,7 @@ async fn a_comparison_that_failed_to_start_is_retried() {
                   when (new.started_at is distinct from old.started_at) execute function refuse()";
     sqlx::raw_sql(refuse).execute(world.pool()).await.unwrap();
     copy.put_back(&world.nats).await.unwrap();
-    running.publish(&facts(40..100)).await.unwrap();
+    running.publish(&events(40..100)).await.unwrap();
     world.nats.restart().await.unwrap();
     world.until_published().await;
     const TRIES: &str = "select last_value from refusals";

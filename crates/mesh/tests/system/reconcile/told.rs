@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use testkit::{StoreCopy, wait};
 use uuid::Uuid;
 
-use crate::fixtures::reconcile::{compare, facts, until_settled};
+use crate::fixtures::reconcile::{compare, events, until_settled};
 use crate::probe::{AnswerOpened, service};
 use crate::world::{PATIENCE, Stored, World, declare_stream, durable, stream as declared};
 
@@ -66,10 +66,10 @@ async fn a_stream_rollback_is_reported_once_with_each_lost_event() {
     let world = World::start().await;
     store_ops_events(&world).await;
     let running = world.run(service().subscribe(AnswerOpened::always())).await;
-    running.publish(&facts(0..10)).await.unwrap();
+    running.publish(&events(0..10)).await.unwrap();
     until_settled(&world, 10).await;
     let copy = StoreCopy::take(&world.nats).await.unwrap();
-    running.publish(&facts(10..30)).await.unwrap();
+    running.publish(&events(10..30)).await.unwrap();
     until_settled(&world, 30).await;
     // The service can detect that the stream has shrunk only after it has recorded the last sequence.
     world.until_count("select coalesce(last_sequence, 0) from mesh.reconcile_state", 60).await;
@@ -93,7 +93,7 @@ async fn a_recreated_stream_is_reported_as_recreated() {
     let world = World::start().await;
     store_ops_events(&world).await;
     let running = world.run(service()).await;
-    running.publish(&facts(0..10)).await.unwrap();
+    running.publish(&events(0..10)).await.unwrap();
     world.until_published().await;
     world.until_count("select coalesce(last_sequence, 0) from mesh.reconcile_state", 10).await;
     let before = world.stored().await;

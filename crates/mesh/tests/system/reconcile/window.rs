@@ -8,7 +8,7 @@ use testkit::wait;
 use testkit::wait::elapse;
 use uuid::Uuid;
 
-use crate::fixtures::reconcile::{ask, facts};
+use crate::fixtures::reconcile::{ask, events};
 use crate::probe::service;
 use crate::world::{PATIENCE, World, durable, stream};
 
@@ -19,7 +19,7 @@ async fn a_duplicate_ack_that_names_the_lost_sequence_does_not_count() {
     lasting["duplicate_window"] = json!(3_600_000_000_000_u64);
     let world = World::declared(&lasting, &durable()).await;
     let running = world.run(service()).await;
-    running.publish(&facts(0..5)).await.unwrap();
+    running.publish(&events(0..5)).await.unwrap();
     world.until_published().await;
     let id = world.stored().await[2].id();
     let stream = world.jetstream().await.get_stream(mesh::STREAM).await.unwrap();
@@ -27,7 +27,7 @@ async fn a_duplicate_ack_that_names_the_lost_sequence_does_not_count() {
     ask(&world, true).await.unwrap();
     world.until_count("select count(*) from mesh.outbox where lost_sequence = 3", 1).await;
     // Other keys do not wait.
-    running.publish(&facts(5..9)).await.unwrap();
+    running.publish(&events(5..9)).await.unwrap();
     world.until_count("select count(*) from mesh.outbox", 1).await;
     elapse(Duration::from_secs(2)).await;
     assert_eq!(world.count("select count(*) from mesh.outbox").await, 1, "the server has not taken it");

@@ -84,7 +84,7 @@ async fn selected(
     let index = Index::open(broker).await;
     let mut shapes = HashMap::new();
     let candidate = |flow: Timeline| {
-        let events: BTreeSet<_> = flow.facts.iter().map(|it| (it.event_type.clone(), it.speaker.clone())).collect();
+        let events: BTreeSet<_> = flow.events.iter().map(|it| (it.event_type.clone(), it.publisher.clone())).collect();
         let unused = shapes.len();
         let shape = *shapes.entry((flow.state, events)).or_insert(unused);
         Candidate { flow_id: flow.flow_id, first_sequence: first_sequence(&flow), shape }

@@ -17,7 +17,7 @@ const NO_REASON: &str = "none given";
 
 /// The arguments of `dead redrive`.
 #[derive(Debug, Clone, Args)]
-pub struct Redrive {
+pub(crate) struct Redrive {
     #[command(flatten)]
     selection: Selection,
     /// The reason to record
@@ -35,7 +35,7 @@ pub struct Redrive {
 
 /// The arguments of `dead discard`.
 #[derive(Debug, Clone, Args)]
-pub struct Discard {
+pub(crate) struct Discard {
     #[command(flatten)]
     selection: Selection,
     /// The reason to record

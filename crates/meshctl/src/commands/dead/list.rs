@@ -17,7 +17,7 @@ use crate::commands::received::Received;
 
 /// The arguments of `dead list`.
 #[derive(Debug, Clone, Args)]
-pub struct List {
+pub(crate) struct List {
     #[command(flatten)]
     filter: Filter,
     /// Page size, for each service

@@ -13,14 +13,14 @@ use uuid::Uuid;
 
 /// The arguments of `dead operations`.
 #[derive(Debug, Clone, Args)]
-pub struct Operations {
+pub(crate) struct Operations {
     /// The service [default: all]
     service: Option<String>,
 }
 
 /// The arguments of `dead operation`.
 #[derive(Debug, Clone, Args)]
-pub struct Operation {
+pub(crate) struct Operation {
     /// The service
     service: String,
     /// The operation's id

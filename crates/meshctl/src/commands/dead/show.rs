@@ -21,7 +21,7 @@ const NOT_FOUND: u64 = 404;
 
 /// The arguments of `dead show`.
 #[derive(Debug, Clone, Args)]
-pub struct Show {
+pub(crate) struct Show {
     /// The dead letter's service and id, e.g. payments/17
     letter: DeadLetterId,
     /// The service, when only an id is given

@@ -17,7 +17,7 @@ pub(super) fn of_step(
     let make = |name: &str| {
         let mut sample = Sample::find(project, name)?;
         let continued = previous.filter(|flow| !sample.is_entry() && !flow.has(&sample.event_type.qualified_name()));
-        if let Some(first) = continued.and_then(|flow| flow.facts.first()) {
+        if let Some(first) = continued.and_then(|flow| flow.events.first()) {
             sample.suggest_key(&first.key);
         }
         if let Some(body) = &step.exact_body {

@@ -223,9 +223,9 @@ async fn halt(Driver { broker, declarations, teams, timers, .. }: &Driver, flow_
         let Ok(Some(timeline)) = flows::exact_timeline(broker, flow_id, declarations).await else {
             return Err("no timeline".to_owned());
         };
-        let events = Names::from_iter(timeline.facts.iter().map(|event| event.qualified_name().to_owned()));
+        let events = Names::from_iter(timeline.events.iter().map(|event| event.qualified_name().to_owned()));
         let is_foreign = timeline.kind.is_none()
-            && timeline.facts.first().is_some_and(|first| teams.is_absent(first.qualified_name()));
+            && timeline.events.first().is_some_and(|first| teams.is_absent(first.qualified_name()));
         if !timeline.state.is_open() && !is_foreign {
             return Ok(Halt::Ended);
         }
@@ -244,7 +244,7 @@ async fn halt(Driver { broker, declarations, teams, timers, .. }: &Driver, flow_
             tokio::time::sleep(QUIET_FOR).await;
             all_handled(broker).await?;
             let later = flows::exact_timeline(broker, flow_id, declarations).await.ok().flatten();
-            if later.is_some_and(|later| later.facts.len() == timeline.facts.len()) {
+            if later.is_some_and(|later| later.events.len() == timeline.events.len()) {
                 return Ok(if needed.is_empty() { Halt::AwaitsTimer } else { Halt::Needs(needed) });
             }
         }
@@ -257,7 +257,9 @@ impl Report {
     /// The latest flow that has an event with this key.
     fn flow_with_key(&self, key: &str) -> Option<Uuid> {
         let mut timelines = self.requests.iter().filter_map(|sent| sent.timeline.as_ref());
-        timelines.rfind(|timeline| timeline.facts.iter().any(|event| event.key == key)).map(|timeline| timeline.flow_id)
+        timelines
+            .rfind(|timeline| timeline.events.iter().any(|event| event.key == key))
+            .map(|timeline| timeline.flow_id)
     }
 
     /// The latest flow whose key is a segment of a request's path, or a text in its body.
@@ -265,7 +267,7 @@ impl Report {
         let body = request.exact_body.as_ref().map(ToString::to_string).unwrap_or_default();
         let words = Vec::from_iter(request.path.split(['/', '?']).chain(body.split('"')));
         let mut timelines = self.requests.iter().filter_map(|sent| sent.timeline.as_ref());
-        timelines.rfind(|timeline| timeline.facts.first().is_some_and(|first| words.contains(&first.key.as_str())))
+        timelines.rfind(|timeline| timeline.events.first().is_some_and(|first| words.contains(&first.key.as_str())))
     }
 
     /// Each flow as its last request has left it, with that request. A later request may continue a flow.

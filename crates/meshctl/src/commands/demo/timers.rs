@@ -39,7 +39,7 @@ impl Timers {
 
     /// The scheduled event of a flow that is due first, of all or of one name.
     pub(super) async fn next(&self, flow: &Timeline, name: Option<&str>) -> anyhow::Result<Option<Timer>> {
-        let keys = Vec::from_iter(flow.facts.iter().map(|event| event.key.clone()));
+        let keys = Vec::from_iter(flow.events.iter().map(|event| event.key.clone()));
         let mut timers = Vec::new();
         for url in &self.database_urls {
             let mut database = PgConnection::connect(url).await?;

@@ -24,26 +24,26 @@ use crate::commands::shop::demo_data;
 
 /// How to run a mesh.
 #[derive(Debug, Clone)]
-pub struct Options {
+pub(crate) struct Options {
     /// The data directory; `None` for temporary data.
-    pub data: Option<PathBuf>,
+    pub(crate) data: Option<PathBuf>,
     /// The directory of the services' logs.
-    pub logs: PathBuf,
+    pub(crate) logs: PathBuf,
     /// The number of processes of each service.
-    pub replicas: usize,
+    pub(crate) replicas: usize,
     /// The folder `nats/`, and those of other teams.
-    pub declaration: Folders,
+    pub(crate) declaration: Folders,
     /// Whether to build the services first, where that is possible.
-    pub build: bool,
+    pub(crate) build: bool,
     /// Whether to create the shop's demo customers and products.
-    pub demo_data: bool,
+    pub(crate) demo_data: bool,
     /// For `explore`, the only outside calls that are made, as `<service>/<subscriber>`.
-    pub real_calls: Option<BTreeSet<String>>,
+    pub(crate) real_calls: Option<BTreeSet<String>>,
 }
 
 /// A running mesh. Its processes end when it is dropped or this process ends, even by a crash.
 #[derive(Debug)]
-pub struct DevMesh {
+pub(crate) struct DevMesh {
     // The services are dropped before the servers that they talk to.
     replicas: Vec<Replica>,
     nats: Nats,
@@ -54,10 +54,7 @@ pub struct DevMesh {
 
 /// Suspended processes, which resume when this is dropped.
 #[derive(Debug)]
-pub struct Suspended(Vec<Arc<ChildProcess>>);
-
-#[doc(hidden)]
-pub use Suspended as Held;
+pub(crate) struct Suspended(Vec<Arc<ChildProcess>>);
 
 impl Drop for Suspended {
     fn drop(&mut self) {
@@ -70,7 +67,7 @@ impl DevMesh {
     ///
     /// # Errors
     /// As [`DevMesh::start_project`].
-    pub async fn start(options: &Options) -> anyhow::Result<Self> {
+    pub(crate) async fn start(options: &Options) -> anyhow::Result<Self> {
         Self::start_project(&Project::shop()?, options).await
     }
 
@@ -78,7 +75,7 @@ impl DevMesh {
     ///
     /// # Errors
     /// When a build, a server, a migration or a service fails; the error has the end of its log.
-    pub async fn start_project(project: &Project, options: &Options) -> anyhow::Result<Self> {
+    pub(crate) async fn start_project(project: &Project, options: &Options) -> anyhow::Result<Self> {
         let submission = Submission::of_run(project, &options.declaration.dir)?;
         let launches = if options.build { programs::build(project).await? } else { programs::find(project).await? };
         let home = Home::open(options.data.as_deref(), &options.logs)?;
@@ -177,7 +174,7 @@ impl DevMesh {
     }
 
     /// The contents of `dev.json`.
-    pub fn record(&self) -> DevRecord {
+    pub(crate) fn record(&self) -> DevRecord {
         let mut services = BTreeMap::new();
         for replica in &self.replicas {
             services.entry(replica.service().to_owned()).or_insert_with(Vec::new).push(replica.record());
@@ -191,7 +188,7 @@ impl DevMesh {
     }
 
     /// The mesh's addresses and credentials.
-    pub fn target(&self) -> Target {
+    pub(crate) fn target(&self) -> Target {
         Target::of_run(self.record(), "the mesh of this run")
     }
 
@@ -201,7 +198,7 @@ impl DevMesh {
     }
 
     /// Suspends all processes of a service until the value is dropped. They keep their connections.
-    pub fn hold(&self, service: &str) -> Suspended {
+    pub(crate) fn hold(&self, service: &str) -> Suspended {
         let processes: Vec<_> = self.replicas_of(service).map(Replica::process).collect();
         processes.iter().for_each(|process| process.stop());
         Suspended(processes)
@@ -211,14 +208,14 @@ impl DevMesh {
     ///
     /// # Errors
     /// When the directory cannot be read.
-    pub fn mails(&self) -> anyhow::Result<usize> {
+    pub(crate) fn mails(&self) -> anyhow::Result<usize> {
         let files = std::fs::read_dir(self.home.files().join("mails")).context("cannot list the mails")?;
         let is_mail = |file: &std::fs::DirEntry| file.path().extension().is_some_and(|extension| extension == "eml");
         Ok(files.flatten().filter(is_mail).count())
     }
 
     /// The directory of the logs.
-    pub fn logs(&self) -> PathBuf {
+    pub(crate) fn logs(&self) -> PathBuf {
         self.home.logs().to_owned()
     }
 
@@ -226,7 +223,7 @@ impl DevMesh {
     ///
     /// # Errors
     /// When a process cannot be restarted.
-    pub async fn keep_alive(&self, changed: impl Fn() -> anyhow::Result<()> + Sync) -> anyhow::Result<()> {
+    pub(crate) async fn keep_alive(&self, changed: impl Fn() -> anyhow::Result<()> + Sync) -> anyhow::Result<()> {
         let services = try_join_all(self.replicas.iter().map(|replica| replica.keep_alive(&changed)));
         tokio::try_join!(services, self.keep_nats(), self.keep_postgres()).map(drop)
     }
@@ -251,7 +248,7 @@ impl DevMesh {
     ///
     /// # Errors
     /// When a server with persistent data does not stop and has to be killed.
-    pub async fn stop(self) -> anyhow::Result<()> {
+    pub(crate) async fn stop(self) -> anyhow::Result<()> {
         join_all(self.replicas.iter().map(Replica::stop)).await;
         if self.home.keeps_data() {
             // Servers with temporary data need no graceful shutdown.

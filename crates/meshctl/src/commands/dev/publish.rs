@@ -119,7 +119,7 @@ pub(crate) async fn publish(run: DevRecord, sample: Sample, flow: Option<FlowNam
 /// The flow's last event that the publisher would answer with this one. `explore` never puts an answer before its cause.
 async fn cause(operator: &Broker, sample: &Sample, flow_id: Uuid) -> anyhow::Result<Option<Uuid>> {
     let Some(timeline) = exact_timeline(operator, flow_id, &Declarations::default()).await? else { return Ok(None) };
-    Ok(timeline.facts.iter().rfind(|event| sample.causes.contains(event.qualified_name())).map(|event| event.id))
+    Ok(timeline.events.iter().rfind(|event| sample.causes.contains(event.qualified_name())).map(|event| event.id))
 }
 
 fn metadata(sample: &Sample, key: &str, flow_id: Uuid, cause: Option<Uuid>) -> Metadata {

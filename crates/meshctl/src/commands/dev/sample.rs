@@ -56,16 +56,16 @@ impl Sample {
 
     fn pulled(folder: &ContractFolder) -> anyhow::Result<Vec<Self>> {
         let mut all = Vec::new();
-        for file in folder.facts().into_iter().filter_map(|(event, major)| folder.newest(event, major)) {
+        for file in folder.events().into_iter().filter_map(|(event, major)| folder.newest(event, major)) {
             let mut event = Self::new(file.type_name().parse()?, file.schema.clone());
             event.revision = file.revision;
-            let samples = folder.samples.iter().filter(|it| it.fact == file.fact && it.major == file.major);
+            let samples = folder.samples.iter().filter(|it| it.event == file.event && it.major == file.major);
             let mut bodies = samples.filter_map(|it| Json::parse(&it.body).ok());
             if let Some(body) = bodies.find(|body| problem(&file.schema, body).is_none()) {
                 event.body = body;
             }
             let reactions = folder.catalogue.services.iter().flat_map(|entry| &entry.reactions);
-            event.causes = reactions.filter(|it| it.emits.contains(&file.fact)).map(|it| it.on.clone()).collect();
+            event.causes = reactions.filter(|it| it.emits.contains(&file.event)).map(|it| it.on.clone()).collect();
             all.push(event);
         }
         Ok(all)

@@ -13,7 +13,7 @@ use project::nats::Declaration;
 use tokio::time::Instant;
 
 use super::{Check, checks};
-use crate::commands::flows::fact::ROUTE_PROBED;
+use flows::ROUTE_PROBED;
 
 /// The timeout for the probe event: longer than the lease of a killed relay.
 const WITHIN: Duration = Duration::from_secs(15);

@@ -49,7 +49,7 @@ impl Survey {
 impl<'a> Stores<'a> {
     /// An observer that is down leaves no trace, so one is expected unless it is skipped.
     pub(super) async fn discover(broker: &'a Broker, declared: &Declarations, skip: &[String]) -> anyhow::Result<Self> {
-        let publishers = declared.catalogue.services.iter().filter(|entry| !entry.facts.is_empty());
+        let publishers = declared.catalogue.services.iter().filter(|entry| !entry.events.is_empty());
         let Asked { answered, missing } =
             services::discover(broker, publishers.map(|entry| entry.service.clone()).collect()).await?;
         all_answered(&Missing { jetstream_away: missing.jetstream_away, ..Missing::default() }, "nothing was erased")?;

@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use ::control::explain::{ExplainReply, ExplainRequest, FAILED_AFTER_CLAIM};
 use ::mesh::patience;
-use client::broker::{ANSWER_WITHIN, Broker, RequestError};
-use client::{STREAM, control, heartbeat, services};
+use client::broker::{Broker, RequestError};
+use client::{STREAM, control, services};
 use contracts::catalogue::ServiceEntry;
 use flows::links::Links;
 use flows::{
-    BlockedDelivery, Evidence, Heartbeat, Kinds, Silence, Survey, Timeline, TimelineEvent, display_name, is_dead_letter,
+    BlockedDelivery, Delivered, Evidence, Heartbeat, Kinds, Silence, Survey, Timeline, TimelineEvent, display_name,
+    is_dead_letter,
 };
-pub use flows::{Delivered, Evidence as Sight, Unpublished};
 use futures_util::future::join_all;
 use serde::Serialize;
 use serde_json::json;
@@ -104,23 +104,8 @@ impl Deliveries {
     }
 }
 
-/// Listens for heartbeats, then queries the services that may move the open ones among these flows.
-///
-/// # Errors
-/// When subscribing to heartbeats fails. A service that does not answer is recorded in its evidence instead.
-pub async fn gather(
-    broker: &Broker,
-    timelines: &[Timeline],
-    services: &[ServiceEntry],
-) -> anyhow::Result<BTreeMap<String, Evidence>> {
-    if !timelines.iter().any(|timeline| timeline.state.is_open()) {
-        return Ok(BTreeMap::new());
-    }
-    Ok(gather_with(broker, timelines, services, &heartbeat::heartbeats(broker).await?, ANSWER_WITHIN).await)
-}
-
-/// Like [`gather`], for a caller that already has the heartbeats. `timeout` applies to each request.
-pub(crate) async fn gather_with(
+/// Queries the services that may move the open ones among these flows. `timeout` applies to each request.
+pub(crate) async fn gather(
     broker: &Broker,
     timelines: &[Timeline],
     services: &[ServiceEntry],

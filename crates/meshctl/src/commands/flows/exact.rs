@@ -29,7 +29,7 @@ pub(crate) struct ExactTimeline {
 
 impl ExactTimeline {
     pub(super) fn new(mut timeline: Timeline, bodies: Bodies, personal_fields: &BTreeSet<String>) -> Self {
-        for event in timeline.facts.iter_mut().filter(|event| !event.is_act()) {
+        for event in timeline.events.iter_mut().filter(|event| !event.is_act()) {
             if let Some(body) = bodies.get(&event.newest_sequence()) {
                 event.phrase = of_json(body, &event.key, personal_fields);
             }
@@ -62,7 +62,7 @@ impl Serialize for ExactTimeline {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let mut json = Json::of(&self.timeline).map_err(S::Error::custom)?;
         if let Some(Json::Array(entries)) = json.get_mut("facts") {
-            for (entry, event) in entries.iter_mut().zip(&self.timeline.facts) {
+            for (entry, event) in entries.iter_mut().zip(&self.timeline.events) {
                 if let Some((data, body)) = entry.get_mut("data").zip(self.bodies.get(&event.stream_sequence)) {
                     data.clone_from(body);
                 }

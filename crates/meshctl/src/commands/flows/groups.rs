@@ -39,11 +39,8 @@ pub(super) struct Finding {
 #[derive(Debug, Clone, PartialEq, Serialize)]
 #[serde(untagged)]
 enum Tagged {
-    #[expect(clippy::disallowed_types, reason = "in this released JSON, a pause has the cause `dead_letter`")]
-    Delivery(flows::Cause),
-    Other {
-        cause: &'static str,
-    },
+    Delivery(Cause),
+    Other { cause: &'static str },
 }
 
 impl Finding {
@@ -68,8 +65,7 @@ impl Finding {
         Self {
             service: wait.service().to_owned(),
             expect: wait.expect().to_vec(),
-            cause: diagnosis
-                .map_or(Tagged::Other { cause: wait.code() }, |it| Tagged::Delivery(it.cause.clone().into())),
+            cause: diagnosis.map_or(Tagged::Other { cause: wait.code() }, |it| Tagged::Delivery(it.cause.clone())),
             blocker: diagnosis.and_then(|it| it.blocker.clone()),
             waits: std::iter::once(wait).chain(details.iter().copied()).cloned().collect(),
             signature: wait.signature(),
@@ -88,7 +84,7 @@ impl Finding {
             signature: cause.signature(),
             lines: vec![cause.to_string()],
             parts: None,
-            cause: Tagged::Delivery(cause.into()),
+            cause: Tagged::Delivery(cause),
         }
     }
 }

@@ -137,7 +137,8 @@ struct ForeignEvent {
     #[serde(rename = "type")]
     event_type: String,
     service: String,
-    speaker: String,
+    #[serde(rename = "speaker")]
+    publisher: String,
     time: Timestamp,
     stream_sequence: u64,
     phrase: String,
@@ -158,13 +159,13 @@ impl Elsewhere {
         let body = |stream_sequence: u64| reading.bodies.get(&stream_sequence).cloned().unwrap_or_default();
         let mut events = Vec::new();
         for flow in by_flow.into_iter().filter_map(|(flow_id, events)| Timeline::of(flow_id, events, kinds, now)) {
-            events.extend(flow.facts.into_iter().map(|event| ForeignEvent {
+            events.extend(flow.events.into_iter().map(|event| ForeignEvent {
                 flow_id: flow.flow_id,
                 flow: reading.name_of(flow.flow_id),
                 id: event.id,
                 event_type: event.event_type.clone(),
                 service: event.service.clone(),
-                speaker: event.speaker.clone(),
+                publisher: event.publisher.clone(),
                 time: event.time,
                 stream_sequence: event.stream_sequence,
                 phrase: summary::of_json(&body(event.newest_sequence()), &event.key, personal_fields),
@@ -187,7 +188,7 @@ impl Elsewhere {
         }
         let row = |event: &ForeignEvent| {
             let name = display_name(&event.event_type);
-            let origin = format!("{}, in the flow {}", event.speaker, personal.mask(&event.flow, Scope::Key));
+            let origin = format!("{}, in the flow {}", event.publisher, personal.mask(&event.flow, Scope::Key));
             [event.time.to_string(), event.service.clone(), name, event.phrase.clone(), origin]
         };
         write!(f, "\nabout {} in other flows:\n{}", Escaped(key), table("  ", self.events.iter().map(row)))?;

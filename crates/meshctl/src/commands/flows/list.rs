@@ -15,12 +15,11 @@ use client::declarations::Declarations;
 use envelope::Timestamp;
 use flows::index::Filter;
 use flows::links::Links;
-use flows::{Expected, FlowState, Parts, Tally, Timeline, Verdict, Wait, Waits, display_name, is_dead_letter};
+use flows::{Expected, FlowState, Parts, Since, Tally, Timeline, Verdict, Wait, Waits, display_name, is_dead_letter};
 use serde::Serialize;
 use uuid::Uuid;
 
 use super::index::Index;
-use super::scan::Since;
 use super::unhandled::{self, Unhandled};
 use super::waiting::{Liveness, Seen};
 use search::{Bounds, Search, Selection, Starters};
@@ -46,7 +45,7 @@ pub(crate) struct Selector {
     anomalous: bool,
     /// Only flows with this event: OrderCancelled, or orders.order_cancelled
     #[arg(long = "type", value_name = "EVENT")]
-    fact: Option<String>,
+    event: Option<String>,
     /// Only flows in which this service published an event, or that wait for it
     #[arg(long)]
     service: Option<String>,
@@ -57,7 +56,7 @@ pub(crate) struct Selector {
 
 /// The arguments of `flows list`.
 #[derive(Debug, Clone, Args)]
-pub struct List {
+pub(crate) struct List {
     #[command(flatten)]
     selector: Selector,
     /// The number of flows on one page, newest first
@@ -103,9 +102,11 @@ struct Summary {
     duration_ms: i64,
     /// The time since the flow's first event.
     age_ms: i64,
-    facts: usize,
+    #[serde(rename = "facts")]
+    events: usize,
     first_sequence: u64,
-    last_fact: Option<String>,
+    #[serde(rename = "last_fact")]
+    last_event: Option<String>,
     expected: Vec<Expected>,
     /// How far its leading step with parts has come.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -161,7 +162,7 @@ impl List {
 }
 
 pub(crate) fn first_sequence(flow: &Timeline) -> u64 {
-    flow.facts.first().map_or(0, |event| event.stream_sequence)
+    flow.events.first().map_or(0, |event| event.stream_sequence)
 }
 
 impl Page {
@@ -208,7 +209,7 @@ impl Selector {
             includes_earlier: false,
             states: self.states().map(|state| state.to_string()).collect(),
             anomalous: self.anomalous,
-            event: self.fact.clone(),
+            event: self.event.clone(),
             may_skip_resting: !self.state.is_empty() && self.state.iter().all(is_overdue),
             covering_events: BTreeSet::new(),
         }
@@ -223,13 +224,13 @@ impl Selector {
     /// waits](Self::needs_waits).
     fn may_want(&self, flow: &Timeline) -> bool {
         let has = |name: &String| {
-            flow.facts
+            flow.events
                 .iter()
                 .any(|event| event.qualified_name() == name || display_name(event.qualified_name()) == *name)
         };
         self.states().any(|state| state == flow.state)
             && (!self.anomalous || !flow.anomalies.is_empty())
-            && self.fact.as_ref().is_none_or(has)
+            && self.event.as_ref().is_none_or(has)
     }
 
     /// Asks what the open flows wait for, and applies the filters that depend on it.
@@ -254,7 +255,7 @@ impl Selector {
     fn wants(&self, Selected { timeline, waits }: &Selected) -> bool {
         let waits = || waits.iter().flat_map(|it| &it.waits);
         let of_service = |service: &String| {
-            timeline.facts.iter().any(|event| event.service == *service)
+            timeline.events.iter().any(|event| event.service == *service)
                 || timeline.expected.iter().any(|step| step.owner == *service)
                 || waits().any(|wait| wait.service() == service)
         };
@@ -268,7 +269,7 @@ impl fmt::Display for Selector {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "--since {}", self.since.before(clock::now()))?;
         self.state.iter().try_for_each(|state| write!(f, " --state {state}"))?;
-        self.fact.iter().try_for_each(|name| write!(f, " --type {name}"))?;
+        self.event.iter().try_for_each(|name| write!(f, " --type {name}"))?;
         self.service.iter().try_for_each(|service| write!(f, " --service {service}"))?;
         self.cause.iter().try_for_each(|cause| write!(f, " --cause {cause}"))?;
         f.write_str(if self.anomalous { " --anomalous" } else { "" })
@@ -278,7 +279,7 @@ impl fmt::Display for Selector {
 impl Summary {
     fn new(selected: Selected, links: &Links, starters: &Starters, now: Timestamp) -> Self {
         let Selected { timeline: flow, waits } = selected;
-        let mut events = flow.facts.iter().filter(|event| !event.is_act());
+        let mut events = flow.events.iter().filter(|event| !event.is_act());
         let started_by = links.starters(flow.flow_id).last().map(|link| link.started_by);
         Self {
             flow_id: flow.flow_id,
@@ -289,9 +290,9 @@ impl Summary {
             started_at: flow.started_at,
             duration_ms: flow.duration_ms,
             age_ms: now.unix_millis() - flow.started_at.unix_millis(),
-            facts: events.clone().count(),
+            events: events.clone().count(),
             first_sequence: first_sequence(&flow),
-            last_fact: events.next_back().map(|event| event.qualified_name().to_owned()),
+            last_event: events.next_back().map(|event| event.qualified_name().to_owned()),
             expected: flow.expected.clone(),
             parts: Parts::leading(&flow.parts()).map(|parts| parts.tally),
             verdict: waits.as_ref().map_or(Verdict::Closed, |it| it.verdict),
@@ -339,8 +340,8 @@ impl fmt::Display for Page {
 impl fmt::Display for Summary {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let time = if self.state.is_open() { self.age_ms } else { self.duration_ms };
-        let last = self.last_fact.as_deref().map(display_name).unwrap_or_default();
-        let mut remarks = Vec::from_iter(counted(self.facts, "event").map(|events| format!("{events}, last {last}")));
+        let last = self.last_event.as_deref().map(display_name).unwrap_or_default();
+        let mut remarks = Vec::from_iter(counted(self.events, "event").map(|events| format!("{events}, last {last}")));
         remarks.extend(self.starter.iter().map(|starter| format!("started by {starter}")));
         remarks.extend(counted(self.started.len(), "flow").map(|flows| format!("started {flows}")));
         remarks.extend(self.anomalous.then(|| "anomalous".to_owned()));

@@ -9,7 +9,7 @@ use uuid::Uuid;
 
 /// A flow's id or key, as given on the command line.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct FlowName {
+pub(crate) struct FlowName {
     pub(super) text: String,
     /// The flow that the key has started, once it is found.
     pub(super) found: Option<Uuid>,
@@ -17,7 +17,7 @@ pub struct FlowName {
 
 impl FlowName {
     /// The correlation id of the flow's events. For a key that was not looked up or not found, this is the id without a kind.
-    pub fn id(&self) -> Uuid {
+    pub(crate) fn id(&self) -> Uuid {
         self.found.unwrap_or_else(|| ids::flow(&self.text))
     }
 

@@ -6,13 +6,12 @@ use async_nats::jetstream::consumer::DeliverPolicy;
 use cli_base::clock;
 use cli_base::output::Progress;
 use client::broker::Broker;
-use client::declarations::{self, Declarations};
+use client::declarations::Declarations;
 use client::reader::Scan;
 use envelope::json::Json;
 use envelope::{Timestamp, ids};
 use flows::links::Links;
 use flows::{Kinds, RecordedEvent};
-use project::Project;
 use time::OffsetDateTime;
 use uuid::Uuid;
 
@@ -20,9 +19,6 @@ use super::exact::{self, ExactTimeline};
 use super::index::{self, Index};
 use super::name::FlowName;
 use super::reading::Reading;
-
-/// The single stream that carries all events.
-pub const STREAM: &str = client::STREAM;
 
 /// The maximum number of events to scan for a flow's events on other keys. This many take a second or two.
 pub(super) const OTHER_KEYS_SCAN_MAX: u64 = 100_000;
@@ -32,42 +28,6 @@ const CLOCK_OFFSET: Duration = Duration::from_secs(3_600);
 
 /// How long before the time in an event's id the search for its causes begins.
 const CAUSES_MARGIN: Duration = Duration::from_secs(60);
-
-/// The events of a flow, including duplicates.
-#[derive(Debug, Clone, PartialEq)]
-pub struct FlowEvents {
-    /// The events, in stream order.
-    pub facts: Vec<RecordedEvent>,
-    /// The number of events stored since the flow began, if there were too many to search for its events on other keys.
-    pub unread: Option<u64>,
-}
-
-#[doc(hidden)]
-pub use FlowEvents as Found;
-
-/// Finds a flow's stored events, searching at most `most` events of other flows.
-///
-/// A flow's first event and most later ones have the flow's own key, so they share a bucket, and the flow's id gives
-/// its start time. Any event after the first may also belong to the flow. If the bucket has no event of the flow, the
-/// whole stream is read.
-///
-/// # Errors
-/// When the stream or the declarations cannot be read.
-pub async fn flow(broker: &Broker, flow_id: Uuid, most: u64) -> anyhow::Result<FlowEvents> {
-    named(broker, &flow_id.into(), most).await
-}
-
-/// Like [`flow`], by id or by key. A key that is not in its own bucket is searched for only among `most` events.
-///
-/// # Errors
-/// As [`flow`].
-pub async fn named(broker: &Broker, name: &FlowName, most: u64) -> anyhow::Result<FlowEvents> {
-    let declarations = declarations::of_mesh(broker, Project::find(None)?.as_ref()).await?;
-    let name = &name.look_up(broker).await?;
-    let Reading { mut events, unread, .. } = around(broker, &declarations.kinds(), name, most).await?;
-    events.retain(|event| event.metadata.correlation_id == name.id());
-    Ok(FlowEvents { facts: events, unread })
-}
 
 /// The flow's current timeline; `None` if the stream has none of its events.
 pub(super) async fn find(

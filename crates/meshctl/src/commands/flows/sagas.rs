@@ -30,7 +30,7 @@ pub(super) struct ShownSaga {
 /// Services that do not answer are skipped.
 pub(super) async fn of(broker: &Broker, timeline: &ExactTimeline, declarations: &Declarations) -> Vec<ShownSaga> {
     let answers = declarations.catalogue.services.iter().map(|entry| async move {
-        let question = json!(flows::saga_question(&timeline.facts, entry)?);
+        let question = json!(flows::saga_question(&timeline.events, entry)?);
         let SagaStates { sagas } = ask_for(broker, &entry.service, "explain", &question).await.ok()?;
         Some(Vec::from_iter(sagas.into_iter().map(|state| (entry.service.clone(), state))))
     });

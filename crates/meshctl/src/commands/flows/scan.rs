@@ -6,13 +6,10 @@ use async_nats::jetstream::consumer::DeliverPolicy;
 use cli_base::clock;
 use cli_base::output::{Progress, say};
 use client::broker::Broker;
-use client::declarations;
 use client::reader::{self, Scan};
 use envelope::{Timestamp, ids};
-pub use flows::Since;
 use flows::sorted::Sorted;
 use flows::{Kinds, RecordedEvent, Timeline, TimelineEvent};
-use project::Project;
 use uuid::Uuid;
 
 use super::batch::Batch;
@@ -25,41 +22,6 @@ const HELD_MAX: usize = 200_000;
 const BATCH_EVENTS: usize = 10_000;
 /// The most flows in a window. Their table then takes 100 MiB.
 const FLOWS_MAX: usize = 3_500_000;
-
-/// The result of a scan.
-#[derive(Debug, Clone, PartialEq)]
-pub struct Scanned {
-    /// The flows that began in the window, complete except for their events' bodies.
-    pub flows: Vec<Timeline>,
-    /// The last stream sequence that was read.
-    pub as_of: u64,
-    /// The number of flows that have events in the window but began before it. Their timelines would be incomplete.
-    pub begun_earlier: usize,
-}
-
-/// Reads everything stored since `start`, and builds the timelines, as of `now`, of the flows that began since then.
-///
-/// # Errors
-/// When the stream cannot be read.
-pub async fn since(broker: &Broker, start: Timestamp, now: Timestamp) -> anyhow::Result<Scanned> {
-    let declarations = declarations::of_mesh(broker, Project::find(None)?.as_ref()).await?;
-    of_kinds(broker, &declarations.kinds(), start, now).await
-}
-
-/// Like [`since`], with declarations that are already loaded.
-///
-/// # Errors
-/// As [`since`].
-pub async fn of_kinds(broker: &Broker, kinds: &Kinds, start: Timestamp, now: Timestamp) -> anyhow::Result<Scanned> {
-    let mut scanner = Scanner::open(broker, kinds, start).await?;
-    let mut flows = Vec::new();
-    while let Some(batch) = scanner.next(now).await? {
-        flows.extend(batch.flows);
-    }
-    let window = Window::of(broker, scanner.since).await?;
-    let begun_earlier = flows.extract_if(.., |flow| window.begins_after(flow, kinds)).count();
-    Ok(Scanned { flows, as_of: scanner.as_of, begun_earlier })
-}
 
 /// Reads the flows that have an event in a window, in batches.
 pub(super) struct Scanner<'a> {
@@ -203,5 +165,5 @@ fn began_before(flow: &Timeline, kinds: &Kinds, time: Timestamp, had_events: boo
         None => first.is_act() || kinds.mentions(first.qualified_name()),
     };
     flow.kind.is_none()
-        && is_earlier(flow.flow_id).unwrap_or_else(|| had_events && flow.facts.first().is_some_and(is_sequel))
+        && is_earlier(flow.flow_id).unwrap_or_else(|| had_events && flow.events.first().is_some_and(is_sequel))
 }

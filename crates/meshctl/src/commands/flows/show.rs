@@ -27,7 +27,7 @@ use super::{act, evidence, sagas, unhandled};
 
 /// The arguments of `flows show`.
 #[derive(Debug, Clone, Args)]
-pub struct Show {
+pub(crate) struct Show {
     /// The key that started the flow, such as an order id or a booking code, or the flow's id
     key: FlowName,
     /// Search the whole stream for the flow's events on other keys, however long that takes
@@ -168,7 +168,7 @@ async fn explain(
     let (waits, sagas, mut deliveries, (elsewhere, uncounted)) = tokio::join!(
         seen.waits(broker, std::slice::from_ref(&*timeline)),
         sagas::of(broker, &timeline, declarations),
-        evidence::deliveries(broker, &timeline.facts, services),
+        evidence::deliveries(broker, &timeline.events, services),
         elsewhere(broker, reading, declarations, kinds)
     );
     deliveries.uncounted.extend(uncounted);
@@ -192,7 +192,7 @@ async fn explain(
         waits: waits.waits,
         linked: Linked::new(reading, &started),
         elsewhere,
-        acts: timeline.facts.iter().filter_map(|event| Recorded::of(timeline.flow_id, event)).collect(),
+        acts: timeline.events.iter().filter_map(|event| Recorded::of(timeline.flow_id, event)).collect(),
         dead_letters: deliveries.failed.len(),
         sagas,
         deliveries,

@@ -14,7 +14,7 @@ use contracts::catalogue::ServiceEntry;
 use envelope::{Timestamp, ids};
 use flows::diagnosis::Cause;
 use flows::index::Filter;
-use flows::{FlowState, Kinds, Timeline, Verdict, Waits, is_dead_letter};
+use flows::{FlowState, Kinds, Since, Timeline, Verdict, Waits, is_dead_letter};
 use serde::Serialize;
 use uuid::Uuid;
 
@@ -22,7 +22,6 @@ use super::batch::Batch;
 use super::groups::{Finding, Groups};
 use super::index::{self, Index};
 use super::oldest::Member;
-use super::scan::Since;
 use super::source::Batches;
 use super::stopped::{self, Stopped};
 use super::uncovered::{self, Uncovered, is_uncovered};
@@ -36,7 +35,7 @@ fn beginning_of_time() -> Timestamp {
 
 /// The arguments of `flows stuck`.
 #[derive(Debug, Clone, Args)]
-pub struct Stuck {
+pub(crate) struct Stuck {
     /// Only flows with an event or a dead letter since then: 15m, 2h, 7d, or an instant like 2026-01-31T09:30:00Z [default: all flows]
     #[arg(long, value_name = "TIME")]
     pub(super) since: Option<Since>,
@@ -200,7 +199,7 @@ impl Stuck {
         let Some(service) = &self.service else { return true };
         let mut reactions =
             services.iter().filter(|entry| entry.service == *service).flat_map(|entry| &entry.reactions);
-        flow.facts.iter().any(|event| event.service == *service) || reactions.any(|reaction| flow.has(&reaction.on))
+        flow.events.iter().any(|event| event.service == *service) || reactions.any(|reaction| flow.has(&reaction.on))
     }
 
     /// Adds what holds up the `open` flows, which have these `waits`, and all flows with `dead` letters.

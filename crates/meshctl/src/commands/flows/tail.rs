@@ -25,7 +25,7 @@ const LINKED_EVENTS_MAX: usize = 200_000;
 
 /// The arguments of `flows tail`.
 #[derive(Debug, Clone, Args)]
-pub struct Tail {
+pub(crate) struct Tail {
     /// Only the events about this key, such as an order id or a booking code; or give a flow's id
     #[arg(long, value_name = "KEY")]
     flow: Option<FlowName>,
@@ -59,10 +59,11 @@ struct Line {
     #[serde(rename = "type")]
     event_type: String,
     service: String,
-    speaker: String,
+    #[serde(rename = "speaker")]
+    publisher: String,
     data: Json,
     #[serde(skip)]
-    fact: String,
+    event: String,
     #[serde(skip)]
     summary: String,
     /// The flow that has started its own with it.
@@ -165,8 +166,8 @@ impl Line {
             caused_by: event.metadata.causation_id,
             event_type: event.metadata.event_type.to_string(),
             service: event.service().to_owned(),
-            speaker: event.publisher().to_owned(),
-            fact: event.qualified_name(),
+            publisher: event.publisher().to_owned(),
+            event: event.qualified_name(),
             summary,
             key: event.metadata.key,
             data,
@@ -176,7 +177,7 @@ impl Line {
 
 impl fmt::Display for Line {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { stored_at, key, service, fact: event, summary, .. } = self;
+        let Self { stored_at, key, service, event, summary, .. } = self;
         let flow_id = self.linked_flow_id.unwrap_or(self.flow_id);
         let flow = if ids::is_flow_of(flow_id, key) { key } else { &flow_id.to_string() };
         let line = format!("{stored_at}  {flow}  {service:<10}  {:<17}  {}", display_name(event), Escaped(summary));

@@ -9,8 +9,8 @@ use envelope::{EventType, Metadata, RawMessage, Timestamp};
 use serde_json::{Value, json};
 use uuid::Uuid;
 
-use super::fact::StoredFact;
-use super::timeline::Timeline;
+use flows::RecordedEvent;
+use flows::Timeline;
 
 const ORDER: Uuid = Uuid::from_u128(0x0198_c2f0_0000_7000_8000_0000_0000_0001);
 /// 2026-01-31T09:30:00.000Z
@@ -35,7 +35,7 @@ struct SampleEvent {
 }
 
 impl SampleEvent {
-    fn stored(&self, stream_sequence: u64, stored_ms: i64) -> StoredFact {
+    fn stored(&self, stream_sequence: u64, stored_ms: i64) -> RecordedEvent {
         let event_type: EventType = self.event_type.parse().unwrap();
         let service = self.emitter.split('/').next().unwrap();
         let metadata = Metadata {
@@ -59,7 +59,7 @@ impl SampleEvent {
             headers: metadata.to_headers().unwrap(),
             body: self.data.to_string().into_bytes(),
         };
-        StoredFact::new(stream_sequence, at(stored_ms), &raw).unwrap()
+        RecordedEvent::new(stream_sequence, at(stored_ms), &raw).unwrap()
     }
 }
 
@@ -135,7 +135,7 @@ fn cancelled() -> SampleEvent {
     }
 }
 
-fn timeline_at(events: Vec<StoredFact>, now_ms: i64) -> Timeline {
+fn timeline_at(events: Vec<RecordedEvent>, now_ms: i64) -> Timeline {
     Timeline::new(ORDER, events, &events::flow::all(), at(now_ms)).unwrap()
 }
 
@@ -193,7 +193,7 @@ fn an_order_that_was_charged_and_cancelled_owes_the_refund_before_it_is_finished
 fn events_are_ordered_by_stream_sequence_not_by_time() {
     let ahead = SampleEvent { at_ms: -7, ..processed() };
     let timeline = timeline_at(vec![ahead.stored(2, 1), created().stored(1, 0)], 10);
-    let order: Vec<_> = timeline.facts.iter().map(|event| (event.qualified_name(), event.delay_ms)).collect();
+    let order: Vec<_> = timeline.events.iter().map(|event| (event.qualified_name(), event.delay_ms)).collect();
     assert_eq!(order, [("orders.order_created", 0), ("payments.payment_processed", -7)]);
     assert!(timeline.to_string().contains("  -7 ms  payments"));
 }
@@ -208,8 +208,8 @@ fn events_of_other_flows_are_left_out() {
 fn other_content_under_the_same_id_is_an_anomaly_and_no_duplicate() {
     let other = SampleEvent { data: json!({ "order_id": ORDER, "total": euro(1) }), ..created() };
     let timeline = timeline_at(vec![created().stored(1, 0), other.stored(5, 9)], 10);
-    assert_eq!(timeline.facts[0].conflicts, [5]);
-    assert!(timeline.facts[0].duplicates.is_empty());
+    assert_eq!(timeline.events[0].conflicts, [5]);
+    assert!(timeline.events[0].duplicates.is_empty());
     assert_eq!(timeline.anomalies, ["OrderCreated has other content at 5 than at 1, under one id"]);
 }
 
@@ -220,7 +220,7 @@ fn field_order_and_nulls_do_not_cause_a_conflict() {
     again.data =
         json!({ "lines": [{ "quantity": 2, "sku": "mug" }], "total": euro(3998), "order_id": ORDER, "x": null });
     let timeline = timeline_at(vec![created().stored(1, 0), again.stored(5, 9)], 10);
-    assert_eq!(timeline.facts[0].duplicates, [5]);
+    assert_eq!(timeline.events[0].duplicates, [5]);
 }
 
 #[test]

@@ -38,7 +38,7 @@ pub(super) fn is_uncovered(flow: &Timeline, kinds: &Kinds, services: &[ServiceEn
 }
 
 fn first_event(flow: &Timeline) -> Option<&TimelineEvent> {
-    flow.facts.iter().find(|event| !event.is_act())
+    flow.events.iter().find(|event| !event.is_act())
 }
 
 /// Adds an uncovered flow to its group. The groups are sorted by event.

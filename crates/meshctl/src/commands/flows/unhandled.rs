@@ -43,7 +43,7 @@ impl Unhandled {
             by_event.entry(letter.event_id).or_default().push(letter);
         }
         for flow in flows {
-            for letter in flow.facts.iter().filter_map(|event| by_event.remove(&event.occurrence_id)).flatten() {
+            for letter in flow.events.iter().filter_map(|event| by_event.remove(&event.occurrence_id)).flatten() {
                 letter.flow_id = Some(flow.flow_id);
             }
         }

@@ -14,7 +14,7 @@ use streams::Folder;
 
 /// The arguments of `nats keys`.
 #[derive(Debug, Clone, Args)]
-pub struct Keys {
+pub(crate) struct Keys {
     /// The folder for the seeds, <USER>.nk, readable only by you; existing seeds are kept
     #[arg(value_name = "FOLDER")]
     seeds: PathBuf,

@@ -13,8 +13,8 @@ pub(super) fn describe(all: &[ContractFiles]) -> anyhow::Result<Schemas> {
     for (files, folder) in all.iter().zip(&folders) {
         let retired = files.retired()?;
         let personal = files.personal_fields()?;
-        for file in folder.facts().into_iter().filter_map(|(event, major)| folder.newest(event, major)) {
-            schemas.entry((file.fact.clone(), file.major)).or_insert_with(|| EventSchema {
+        for file in folder.events().into_iter().filter_map(|(event, major)| folder.newest(event, major)) {
+            schemas.entry((file.event.clone(), file.major)).or_insert_with(|| EventSchema {
                 revision: file.revision,
                 description: file.schema["description"].as_str().unwrap_or_default().to_owned(),
                 key: file.schema["x-event"]["key"].as_str().unwrap_or_default().to_owned(),

@@ -20,7 +20,7 @@ use crate::commands::received::Received;
 
 /// The arguments of `outbox retry`.
 #[derive(Debug, Clone, Args)]
-pub struct Retry {
+pub(crate) struct Retry {
     /// The event's id
     event_id: Option<Uuid>,
     /// Only this key

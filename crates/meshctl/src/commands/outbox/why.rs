@@ -20,7 +20,7 @@ use crate::commands::received::Received;
 /// The arguments of `outbox why`.
 #[derive(Debug, Clone, Args)]
 #[command(group = clap::ArgGroup::new("what").required(true))]
-pub struct Why {
+pub(crate) struct Why {
     /// The event's id
     #[arg(group = "what")]
     event_id: Option<Uuid>,
@@ -50,7 +50,7 @@ impl Why {
         let asked =
             services::ask::<Explanation>(broker, self.service.as_deref(), Endpoint::OutboxWhy.name(), &question)
                 .await?;
-        let known = asked.answered.into_values().filter(|answer| !answer.content.facts.is_empty());
+        let known = asked.answered.into_values().filter(|answer| !answer.content.events.is_empty());
         let explanations = Explanations { known: known.collect(), about_key: self.key.is_some() };
         format.print(&explanations)?;
         asked.missing.ended(Outcome::from_answer(!explanations.known.is_empty()))
@@ -76,7 +76,7 @@ impl fmt::Display for Explanation {
             let owner = Escaped(label.as_deref().unwrap_or("nobody"));
             write!(f, ", bucket group {bucket_group} published by {owner}")?;
         }
-        for (index, event) in self.content.facts.iter().enumerate() {
+        for (index, event) in self.content.events.iter().enumerate() {
             write!(f, "\n  {} {}: {}", event.event_id, event.event_type, status(event, &self.json["facts"][index]))?;
         }
         Ok(())

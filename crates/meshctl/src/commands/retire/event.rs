@@ -91,7 +91,7 @@ impl Retirement {
             let synced = SyncFiles::default().of(&project).await;
             synced.with_context(|| format!("{name} is retired, but `meshctl sync` has to be run again"))?;
         }
-        let mut declared = project.catalogue()?.services.into_iter().flat_map(|entry| entry.facts);
+        let mut declared = project.catalogue()?.services.into_iter().flat_map(|entry| entry.events);
         anyhow::ensure!(
             !declared.any(|declared| name.selects(&declared.event_type)),
             "the code still declares {name}: delete its type, and run this command again"
@@ -110,7 +110,7 @@ impl Name {
         let mut known = BTreeSet::new();
         for files in contracts {
             known.extend(
-                files.catalogue()?.services.into_iter().flat_map(|it| it.facts).map(|declared| declared.event_type),
+                files.catalogue()?.services.into_iter().flat_map(|it| it.events).map(|declared| declared.event_type),
             );
             for (file, _) in files.below("schemas") {
                 if let Some(Place::Schema(event, major, _)) = place(file) {
@@ -134,7 +134,7 @@ impl Name {
             for entry in files.catalogue()?.services {
                 let of_actions = entry.actions.iter().map(|action| &action.emits);
                 let mut emitted = of_actions.chain(entry.reactions.iter().map(|reaction| &reaction.emits)).flatten();
-                if entry.facts.iter().any(|declared| self.selects(&declared.event_type))
+                if entry.events.iter().any(|declared| self.selects(&declared.event_type))
                     && emitted.any(|it| *it == self.event)
                 {
                     return Ok(true);

@@ -5,7 +5,7 @@ use std::path::Path;
 use authoring::graph::Finding;
 use cli_base::json::{json_files, read_json};
 use envelope::{DecodeError, EventType, RawMessage, Subject};
-use events::FactDeclaration;
+use events::EventDeclaration;
 use project::contracts::folder::{ContractFolder, SampleFile};
 use serde::Deserialize;
 use serde_json::Value;
@@ -26,7 +26,7 @@ struct Hostile {
 ///
 /// # Errors
 /// When a file cannot be read.
-pub fn check(folder: &ContractFolder) -> anyhow::Result<Vec<Finding>> {
+pub(crate) fn check(folder: &ContractFolder) -> anyhow::Result<Vec<Finding>> {
     let mut findings = Vec::new();
     for declared in events::published() {
         findings.extend(fresh(folder, &declared));
@@ -49,7 +49,7 @@ pub fn check(folder: &ContractFolder) -> anyhow::Result<Vec<Finding>> {
     Ok(findings)
 }
 
-fn fresh(folder: &ContractFolder, declared: &FactDeclaration) -> Option<Finding> {
+fn fresh(folder: &ContractFolder, declared: &EventDeclaration) -> Option<Finding> {
     let event_type = &declared.event_type;
     let newest = folder.newest(&event_type.qualified_name(), event_type.major);
     let same = newest.is_some_and(|file| file.revision == declared.revision && file.schema == declared.schema);
@@ -58,10 +58,10 @@ fn fresh(folder: &ContractFolder, declared: &FactDeclaration) -> Option<Finding>
 }
 
 /// Checks that the samples of every released major version can be read, and that those of the current version round-trip.
-fn samples(folder: &ContractFolder, declared: &FactDeclaration) -> Vec<Finding> {
+fn samples(folder: &ContractFolder, declared: &EventDeclaration) -> Vec<Finding> {
     let event = declared.event_type.qualified_name();
     let mut findings = Vec::new();
-    for sample in folder.samples.iter().filter(|sample| sample.fact == event) {
+    for sample in folder.samples.iter().filter(|sample| sample.event == event) {
         match (declared.read)(&message(declared, sample)) {
             Err(error) => findings.push(Finding::error("sample-unread", &sample.name, error.to_string())),
             Ok(read) => {
@@ -76,7 +76,7 @@ fn samples(folder: &ContractFolder, declared: &FactDeclaration) -> Vec<Finding> 
 }
 
 /// Wraps a sample in a message, as a consumer would receive it.
-fn message(declared: &FactDeclaration, sample: &SampleFile) -> RawMessage {
+fn message(declared: &EventDeclaration, sample: &SampleFile) -> RawMessage {
     let event_type = EventType { major: sample.major, ..declared.event_type.clone() };
     let id = Uuid::from_u128(1).to_string();
     let headers = [

@@ -17,7 +17,7 @@ use crate::commands::demo_run::{DemoMesh, DemoRun, all_handled};
 use crate::commands::flows;
 use crate::commands::shop::demo_data::CURRENCY;
 use crate::commands::shop::http::{NewLine, NewOrder, Order, Shop};
-use report::{Ended, Moved, Report, facts};
+use report::{Ended, Moved, Report, event_names};
 use scenario::{Scenario, UNIT_PRICE};
 
 /// How long one step of an order may take on a busy machine.
@@ -94,7 +94,9 @@ impl<M: DemoMesh> Stage<'_, M> {
         let seen = wait::until(event, STEP_WITHIN, || async {
             match flows::timeline(&self.broker, order_id).await {
                 Ok(Some(timeline)) if timeline.has(event) => Ok(()),
-                Ok(timeline) => Err(timeline.map_or("no event".to_owned(), |timeline| facts(&timeline).join(", "))),
+                Ok(timeline) => {
+                    Err(timeline.map_or("no event".to_owned(), |timeline| event_names(&timeline).join(", ")))
+                }
                 Err(error) => Err(format!("{error:#}")),
             }
         });
@@ -103,7 +105,7 @@ impl<M: DemoMesh> Stage<'_, M> {
 
     /// Waits until the flow has every event of the scenario and the order has its final status.
     async fn complete(&self, order_id: Uuid, scenario: &Scenario) -> anyhow::Result<()> {
-        for event in scenario.facts {
+        for event in scenario.events {
             self.has_event(order_id, event).await?;
         }
         self.shop.settled(order_id, STEP_WITHIN).await.map(drop)

@@ -32,7 +32,7 @@ const PROGRESS_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The arguments of `load`.
 #[derive(Debug, Clone, Args)]
-pub struct Load {
+pub(crate) struct Load {
     /// Orders per second
     #[arg(long, value_name = "N", default_value_t = 10.0)]
     rate: f64,
@@ -64,7 +64,7 @@ impl Load {
     ///
     /// # Errors
     /// When the mesh cannot be reached, or customers and products cannot be created.
-    pub async fn run(self, selection: &Selection, format: Format) -> anyhow::Result<Outcome> {
+    pub(crate) async fn run(self, selection: &Selection, format: Format) -> anyhow::Result<Outcome> {
         let orders = self.orders()?;
         let target = selection.resolve()?;
         let broker = Broker::connect(&target, OPERATOR).await?;
@@ -79,7 +79,7 @@ impl Load {
         self.until_sent(&sending, &watched, orders).await?;
         let sent_in = begun.elapsed();
         self.until_ended(&sending, &watched).await?;
-        let report = Report::new(sending.sent(), sending.refused(), &watched.facts(), sent_in);
+        let report = Report::new(sending.sent(), sending.refused(), &watched.events(), sent_in);
         format.print(&report)?;
         Ok(Outcome::from_answer(report.all_right()))
     }
@@ -120,7 +120,7 @@ impl Load {
             }
             let (sent, refused) = (sending.sent().len(), sending.refused().len());
             let rate = sent as f64 / begun.elapsed().as_secs_f64();
-            let ended = report::ended(&sending.sent(), &watched.facts());
+            let ended = report::ended(&sending.sent(), &watched.events());
             live.show(format_args!("sent {sent} of {orders} ({rate:.1}/s), {ended} ended, {refused} refused"));
         }
     }
@@ -131,7 +131,7 @@ impl Load {
         let mut live = Live::default();
         let sent = sending.sent();
         loop {
-            let ended = report::ended(&sent, &watched.facts());
+            let ended = report::ended(&sent, &watched.events());
             watched.still_reading()?;
             if ended == sent.len() {
                 return Ok(());

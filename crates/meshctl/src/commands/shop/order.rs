@@ -14,7 +14,7 @@ use crate::commands::shop::http::{NewLine, NewOrder, Shop};
 
 /// The arguments of `order`. The defaults are the demo data of `dev`.
 #[derive(Debug, Clone, Args)]
-pub struct PlaceOrder {
+pub(crate) struct PlaceOrder {
     /// The customer's id
     #[arg(long, value_name = "UUID", default_value_t = demo_data::RICH)]
     customer: Uuid,
@@ -49,7 +49,7 @@ impl PlaceOrder {
     ///
     /// # Errors
     /// When the order is refused, or the orders service does not answer.
-    pub async fn run(self, selection: &Selection, format: Format) -> anyhow::Result<Outcome> {
+    pub(crate) async fn run(self, selection: &Selection, format: Format) -> anyhow::Result<Outcome> {
         let shop = match &self.orders_url {
             Some(url) => Shop::at(url)?,
             None => Shop::of(selection.resolve()?)?,

@@ -6,9 +6,9 @@ mod teams;
 use std::fs;
 use std::time::Duration;
 
+use client::declarations::{Record, Submission, store};
 use envelope::Timestamp;
-use meshctl::declarations::{Record, Submission, store};
-use meshctl::project::Project;
+use project::Project;
 use rig::travel::{OPERATOR, World};
 use rig::{each, run};
 use serde_json::json;
@@ -67,7 +67,7 @@ async fn each_kind_of_harm_is_refused_except_in_a_private_mesh() {
     }
     publish(&world, &[2]);
     let of_dev = Submission::of_run(&Project::load(&world.path("travel")).unwrap(), &[]).unwrap();
-    assert_eq!(meshctl::streams::install(&operator(&world).await, &of_dev).await.unwrap().applied, Some(true));
+    assert_eq!(streams::install(&operator(&world).await, &of_dev).await.unwrap().applied, Some(true));
 }
 
 #[tokio::test]

@@ -1,7 +1,7 @@
 //! Tests each row of "What reply subjects allow" in `docs/security.md`: the damage is done in a shared account, and fails
 //! when each service has its own.
 
-use meshctl::project::accounts;
+use project::accounts;
 
 use super::misdirection::{EVENTS, PULL, prepare, separate, shared, try_table};
 use super::*;

@@ -4,13 +4,13 @@ use std::path::Path;
 use std::time::Duration;
 
 use async_nats::{Client, ConnectOptions};
-use meshctl::broker::{Broker, RequestError};
-use meshctl::declaration::Declaration;
-use meshctl::dev::servers::nats_users;
-use meshctl::permissions::OPERATOR;
-use meshctl::streams::{self, Plan};
-use meshctl::target::{NatsTls, Target};
+use client::broker::{Broker, RequestError};
+use client::target::{NatsTls, Target};
+use project::nats::Declaration;
+use project::permissions::OPERATOR;
+use sandbox::users::nats_users;
 use serde_json::json;
+use streams::Plan;
 use testkit::{Nats, NatsOptions};
 
 /// The timeout of every wait; only a failing test reaches it.

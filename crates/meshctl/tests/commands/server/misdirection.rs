@@ -3,12 +3,11 @@
 use std::collections::BTreeSet;
 
 use async_nats::Client;
+use client::broker::Broker;
 use futures_util::{FutureExt, StreamExt};
-use meshctl::broker::Broker;
-use meshctl::dev::servers::nats_users;
-use meshctl::permissions::OPERATOR;
-use meshctl::project::accounts;
-use meshctl::streams;
+use project::accounts;
+use project::permissions::OPERATOR;
+use sandbox::users::nats_users;
 use serde_json::{Value, json};
 use testkit::{Nats, NatsOptions, wait};
 

@@ -2,10 +2,9 @@
 
 use std::time::Duration;
 
-use meshctl::broker::Broker;
-use meshctl::streams;
-use meshctl::streams::retention::{inspect, retain};
+use client::broker::Broker;
 use serde_json::{Value, json};
+use streams::retention::{inspect, retain};
 use testkit::wait;
 
 use super::fixtures::{PATIENCE, broker, declared, plan, publish_event, server};

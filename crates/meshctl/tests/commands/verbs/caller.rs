@@ -5,9 +5,9 @@ use std::process::Stdio;
 
 use async_nats::HeaderMap;
 use futures_util::StreamExt;
-use meshctl::declaration::Declaration;
-use meshctl::dev::servers::nats_users;
-use meshctl::permissions::OPERATOR;
+use project::nats::Declaration;
+use project::permissions::OPERATOR;
+use sandbox::users::nats_users;
 use serde_json::{Value, json};
 use testkit::{Nats, NatsOptions};
 use tokio::process::Command;

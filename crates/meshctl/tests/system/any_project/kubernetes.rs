@@ -8,8 +8,8 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
 use charts::{Manifest, Object, Values};
-use meshctl::broker::Broker;
-use meshctl::target::{NatsTls, Target};
+use client::broker::Broker;
+use client::target::{NatsTls, Target};
 use rig::travel::{OPERATOR, World};
 use rig::{checkout, run};
 use serde_json::{Value, json};

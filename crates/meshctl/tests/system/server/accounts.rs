@@ -1,6 +1,6 @@
 //! Tests an account for each service on a cluster, and in the chart.
 
-use meshctl::project::accounts;
+use project::accounts;
 
 use super::misdirection::{separate, try_table};
 use super::*;

@@ -2,10 +2,10 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use cli_base::output::Format;
 use envelope::Timestamp;
 use meshctl::outcome::Outcome;
-use meshctl::output::Format;
-use meshctl::streams::rewind::{Rewind, rewind};
+use streams::rewind::{Rewind, rewind};
 use tokio::time::Instant;
 
 use super::*;

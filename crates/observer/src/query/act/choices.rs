@@ -38,8 +38,8 @@ impl Observer {
         let targets = self.select(flow, filter).await?;
         let newest = &targets[0];
         let model = self.model();
-        let publishers = Vec::from_iter(model.declarations.services.iter().filter(|entry| !entry.facts.is_empty()));
-        let declared = publishers.iter().flat_map(|entry| &entry.facts);
+        let publishers = Vec::from_iter(model.declarations.services.iter().filter(|entry| !entry.events.is_empty()));
+        let declared = publishers.iter().flat_map(|entry| &entry.events);
         let events: BTreeSet<String> = declared.map(|event| event.event_type.qualified_name()).collect();
         let mut choices = ActChoices {
             flows: targets.len(),
@@ -89,7 +89,7 @@ impl Observer {
             return Ok(Vec::new());
         };
         let mut sagas = Vec::new();
-        for (service, state) in self.saga_states(&flow.timeline.facts, &model, LIST_TIMEOUT).await {
+        for (service, state) in self.saga_states(&flow.timeline.events, &model, LIST_TIMEOUT).await {
             let revision = revision(state.version, &state.state);
             sagas.push(CorrectableSaga { saga: shown(service, state, &Mask::default()), revision });
         }

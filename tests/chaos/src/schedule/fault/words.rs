@@ -85,7 +85,7 @@ impl fmt::Display for Fault {
             Fault::DiskFull { millis } => write!(out, "the disk of nats-server is full for {millis} ms"),
             Fault::WritesFail { millis } => write!(out, "writes of nats-server fail for {millis} ms"),
             Fault::FlushesFail { millis } => write!(out, "flushes of nats-server fail for {millis} ms"),
-            Fault::FirstFactsRefused { millis } => write!(out, "the stream takes no OrderCreated for {millis} ms"),
+            Fault::FirstEventsRefused { millis } => write!(out, "the stream takes no OrderCreated for {millis} ms"),
             Fault::Reversed { service } => write!(out, "{} receives events in reverse", service.of_shop()),
             Fault::Duplicates { copies } => write!(out, "{copies} duplicate events"),
             Fault::Burst { copies } => write!(out, "{copies} duplicates of one event"),
@@ -96,7 +96,7 @@ impl fmt::Display for Fault {
             Fault::Redriven => write!(out, "an event that is dead-lettered and redriven"),
             Fault::DurableRecreated { service } => write!(out, "durable consumer of {} recreated", service.of_shop()),
             Fault::StoreRolledBack { millis } => write!(out, "the broker forgets what it acknowledged in {millis} ms"),
-            Fault::FactsDeleted { facts: events } => write!(out, "{events} stored events deleted"),
+            Fault::EventsDeleted { events } => write!(out, "{events} stored events deleted"),
             Fault::StreamRecreated => write!(out, "the stream is recreated"),
         }
     }

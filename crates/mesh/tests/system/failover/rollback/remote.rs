@@ -4,11 +4,10 @@ use std::sync::{Arc, Mutex};
 
 use envelope::EventType;
 use futures_util::future::BoxFuture;
-use mesh::remote::{Kind, Mode, Options, RemoteSubscriber, RepliedEvent, Transport};
+use mesh::remote::{Kind, Mode, Options, Post, RemoteSubscriber, ReplyEvent, Transport};
 use mesh::{Failure, OrReject};
 use serde_json::{Value, json};
 use sqlx::PgPool;
-use uuid::Uuid;
 
 use super::{Bed, LETTERS};
 use crate::failover::wallet::{Billed, bill};
@@ -33,7 +32,7 @@ struct State {
 }
 
 impl Transport for Program {
-    fn send(&self, _: Uuid, event: String) -> BoxFuture<'_, Result<Vec<RepliedEvent>, Failure>> {
+    fn post(&self, Post { event, .. }: Post) -> BoxFuture<'_, Result<Vec<ReplyEvent>, Failure>> {
         let State { pool, body } = self.0.lock().unwrap().clone();
         Box::pin(async move {
             sqlx::query(HANDLE).bind(event).bind(body).execute(&pool.unwrap()).await.map(|_| Vec::new()).or_reject()

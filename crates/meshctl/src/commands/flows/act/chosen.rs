@@ -97,14 +97,14 @@ impl Chosen {
     }
 
     async fn of(broker: &Broker, timeline: Timeline, declarations: &Declarations) -> anyhow::Result<Self> {
-        let mut events = timeline.facts.iter().filter(|event| !event.is_act());
+        let mut events = timeline.events.iter().filter(|event| !event.is_act());
         let mut ends = Vec::new();
         for end in [events.next(), events.next_back()].into_iter().flatten() {
             ends.extend(event_at(broker, end.stream_sequence).await?.and_then(Result::ok));
         }
         // A timeline that a filter has selected has no bodies.
         let mut personal = PersonalValues::for_masking();
-        let bodies = timeline.facts.iter().map(|event| event.data.to_string().into_bytes());
+        let bodies = timeline.events.iter().map(|event| event.data.to_string().into_bytes());
         for body in bodies.chain(ends.iter().map(|event| event.raw().body.clone())) {
             personal.learn(&body, &declarations.personal_fields);
         }

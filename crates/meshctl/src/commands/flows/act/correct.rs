@@ -88,7 +88,7 @@ impl Correct {
     /// Asks for the states that have the wanted key. Without `--key`, also for those that the flow's events have
     /// touched.
     async fn ask(&self, broker: &Broker, flow: &Chosen, declarations: &Declarations) -> Asked<SagaStates> {
-        let events = flow.timeline.as_ref().filter(|_| self.key.is_none()).map(|timeline| timeline.facts.as_slice());
+        let events = flow.timeline.as_ref().filter(|_| self.key.is_none()).map(|timeline| timeline.events.as_slice());
         let key = self.key.as_ref().unwrap_or(&flow.target.name);
         let subscribing = declarations.catalogue.services.iter().filter(|entry| !entry.reactions.is_empty());
         let answers = subscribing.map(async |entry| {

@@ -8,7 +8,7 @@ use flows::display_name;
 
 /// The `<domain>.<event>` of the catalogue's event that is named so, or like `OrderCancelled`.
 pub(super) fn resolve(name: &str, services: &[ServiceEntry]) -> anyhow::Result<String> {
-    let events = services.iter().flat_map(|entry| &entry.facts).map(|event| event.event_type.qualified_name());
+    let events = services.iter().flat_map(|entry| &entry.events).map(|event| event.event_type.qualified_name());
     let matching: BTreeSet<String> = events.filter(|event| event == name || display_name(event) == name).collect();
     match Vec::from_iter(matching).as_slice() {
         [event] => Ok(event.clone()),

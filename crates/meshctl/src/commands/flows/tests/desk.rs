@@ -64,7 +64,7 @@ const WAITING_LIST: [Row; 7] = [
     ("completed", "C", "C", Some(6)),
 ];
 
-fn stream(rows: &[Row]) -> Vec<StoredFact> {
+fn stream(rows: &[Row]) -> Vec<RecordedEvent> {
     let stored = |(sequence, (name, key, header, cause)): (u64, &Row)| {
         let sample = SampleEvent { id: sequence.into(), cause: *cause, ..created() };
         let mut event = SampleEvent { key_sequence: 0, data: json!({}), ..sample }.stored(sequence, 0);
@@ -79,9 +79,9 @@ fn stream(rows: &[Row]) -> Vec<StoredFact> {
 }
 
 /// Interleaved flows, some of which start others or publish events about their keys.
-pub(crate) fn random_stream(random: &mut fastrand::Rng) -> Vec<StoredFact> {
+pub(crate) fn random_stream(random: &mut fastrand::Rng) -> Vec<RecordedEvent> {
     let samples = stream(&WAITING_LIST);
-    let mut events: Vec<StoredFact> = Vec::new();
+    let mut events: Vec<RecordedEvent> = Vec::new();
     for sequence in 1..=80 {
         let mut event = samples[random.usize(..samples.len())].clone();
         let cause = events.get(random.usize(..=events.len() * 2)).map(|cause| &cause.metadata);
@@ -144,7 +144,7 @@ fn handled(deliveries: &[(&str, u128)]) -> Result<Value, Silence> {
 fn an_entry_event_from_a_subscriber_begins_a_flow_that_a_webhook_finishes() {
     let (flows, _) = scanned(&WAITING_LIST);
     let rows: Vec<_> =
-        flows.iter().map(|flow| (flow.name(), flow.state, flow.facts.len(), flow.anomalies.len())).collect();
+        flows.iter().map(|flow| (flow.name(), flow.state, flow.events.len(), flow.anomalies.len())).collect();
     let expected = [("A", FlowState::Cancelled, 2), ("B", FlowState::Cancelled, 2), ("C", FlowState::Completed, 3)];
     let expected = expected.map(|(key, state, events)| (key.to_owned(), state, events, 0));
     assert_eq!(rows, expected);

@@ -4,8 +4,8 @@ use flows::Kinds;
 use project::catalogue::Catalogue;
 
 use super::*;
-use crate::commands::flows::scan::{Since, Window};
-use crate::commands::flows::state::FlowState;
+use crate::commands::flows::scan::Window;
+use flows::{FlowState, Since};
 
 fn shop() -> Kinds {
     let Catalogue { services, flows } = Catalogue::built_in().unwrap();

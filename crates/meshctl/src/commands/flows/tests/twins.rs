@@ -19,7 +19,7 @@ fn both_versions() -> [SampleEvent; 2] {
 }
 
 /// A refunded order. The refund's cause is the version that payments handled.
-fn flow(cause: u128) -> Vec<StoredFact> {
+fn flow(cause: u128) -> Vec<RecordedEvent> {
     let [older, newer] = both_versions();
     vec![
         created().stored(11, 3),
@@ -47,7 +47,7 @@ published as v1+v2
         let timeline = timeline_at(flow(cause), 5_000);
         assert_eq!(timeline.to_string(), expected);
         assert_eq!(timeline.anomalies, Vec::<String>::new(), "both versions are in inventory's key sequence");
-        let failed = &timeline.facts[2];
+        let failed = &timeline.events[2];
         assert_eq!((failed.id, failed.occurrence_id), (Uuid::from_u128(3), Uuid::from_u128(3)));
         assert_eq!((failed.event_type.as_str(), failed.last_place()), ("inventory.inventory_failed.v1", 16));
     }
@@ -60,8 +60,8 @@ fn the_stream_order_of_the_versions_does_not_change_the_line() {
         vec![created().stored(11, 3), older.stored(sequences[0], 9), newer.stored(sequences[1], 9)]
     };
     let (forth, back) = (timeline_at(events([15, 16]), 500), timeline_at(events([16, 15]), 500));
-    assert_eq!(forth.facts[1].event_type, back.facts[1].event_type);
-    assert_eq!(back.facts[1].twins[0].stream_sequence, 15);
+    assert_eq!(forth.events[1].event_type, back.events[1].event_type);
+    assert_eq!(back.events[1].twins[0].stream_sequence, 15);
 }
 
 #[test]
@@ -71,7 +71,7 @@ fn duplicates_and_conflicts_are_detected_for_either_version() {
         SampleEvent { data: json!({ "reason": "unknown_sku" }), ..both_versions().into_iter().next_back().unwrap() };
     let events =
         vec![older.stored(1, 0), newer.stored(2, 0), newer.stored(3, 0), older.stored(4, 0), other.stored(5, 0)];
-    let event = timeline_at(events, 10).facts.remove(0);
+    let event = timeline_at(events, 10).events.remove(0);
     assert_eq!((event.duplicates, event.conflicts), (vec![3, 4], vec![5]));
 }
 
@@ -79,7 +79,7 @@ fn duplicates_and_conflicts_are_detected_for_either_version() {
 #[test]
 fn a_newer_version_alone_keeps_its_occurrence_id() {
     let [_, newer] = both_versions();
-    let event = timeline_at(vec![newer.stored(1, 0)], 10).facts.remove(0);
+    let event = timeline_at(vec![newer.stored(1, 0)], 10).events.remove(0);
     assert_eq!((event.id, event.occurrence_id), (Uuid::from_u128(33), Uuid::from_u128(3)));
     assert!(event.twins.is_empty());
 }
@@ -98,7 +98,7 @@ fn the_line_has_the_body_of_the_newest_version_and_json_has_each() {
     let [older, newer] = both_versions();
     let newer = SampleEvent { data: json!({ "reason": "recalled" }), ..newer };
     let timeline = timeline_at(vec![newer.stored(1, 0), older.stored(2, 0)], 10);
-    assert_eq!(timeline.facts[0].phrase, "recalled");
+    assert_eq!(timeline.events[0].phrase, "recalled");
     let bodies = [(1, (&newer.data).into()), (2, (&older.data).into())].into();
     let shown = json!(super::super::ExactTimeline::new(timeline, bodies, &[].into()));
     let event = &shown["facts"][0];

@@ -1,16 +1,16 @@
 //! Tests of each cause of a stuck flow, and of grouping by cause.
-#![expect(clippy::disallowed_types, reason = "the tests use the released API, and so cover its conversions")]
 
 use std::collections::BTreeMap;
 
-use client::heartbeat::{Handler, Trouble};
+use contracts::catalogue::ServiceEntry;
 use control::explain::ExplainReply;
+use flows::diagnosis::Cause;
 use flows::links::Links;
-use flows::{Blocked, Blocker, Heartbeat, Kinds, Survey};
+use flows::{
+    Blocked, Blocker, Delivered, Diagnoser, Diagnosis, Evidence, Handler, Heartbeat, Kinds, Retry, Survey, Unpublished,
+};
 
 use super::*;
-use crate::commands::flows::cause::{self, Cause, Why};
-use crate::commands::flows::evidence::{Delivered, Sight, Unpublished};
 use crate::commands::flows::stuck::{Report, Stuck};
 
 /// A paid order whose reservation is outstanding. Either `note-order` or `reserve-stock` may publish it.
@@ -18,15 +18,15 @@ fn paid() -> Timeline {
     timeline_at(vec![created().stored(11, 3), processed().stored(14, 44)], 40_000)
 }
 
-fn alive() -> Sight {
+fn alive() -> Evidence {
     let handler =
         |subscriber: &str| Handler { subscriber: subscriber.to_owned(), watermark: Some(10), retrying: Vec::new() };
-    Sight {
+    Evidence {
         alive: true,
         explained: true,
         pending: Some(5),
         handlers: vec![handler("note-order"), handler("reserve-stock")],
-        ..Sight::default()
+        ..Evidence::default()
     }
 }
 
@@ -51,7 +51,7 @@ fn noted() -> Delivered {
 fn all_handled(service: &str, flows: &[Timeline]) -> Vec<Delivered> {
     let entry = events::catalogue::services().unwrap().into_iter().find(|entry| entry.service == service).unwrap();
     let mut deliveries = Vec::new();
-    for event in flows.iter().flat_map(|flow| &flow.facts) {
+    for event in flows.iter().flat_map(|flow| &flow.events) {
         let reactions = entry.reactions.iter().filter(|reaction| reaction.on == event.qualified_name());
         deliveries
             .extend(reactions.map(|it| delivered(event.occurrence_id.as_u128(), &it.subscriber, "handled", None)));
@@ -59,11 +59,17 @@ fn all_handled(service: &str, flows: &[Timeline]) -> Vec<Delivered> {
     deliveries
 }
 
+fn diagnose(timeline: &Timeline, services: &[ServiceEntry], evidence: impl Fn(&str) -> Evidence) -> Vec<Diagnosis> {
+    let asked = flows::questions(std::slice::from_ref(timeline), services).into_keys();
+    let reports: BTreeMap<String, Evidence> = asked.map(|service| (service.clone(), evidence(&service))).collect();
+    Diagnoser::new(services, &reports, &Evidence::default()).diagnose(timeline)
+}
+
 /// The causes when inventory gives this evidence, and the other services have handled everything.
-fn why(timeline: &Timeline, evidence: &Sight) -> Vec<Why> {
-    cause::of(timeline, &events::catalogue::services().unwrap(), |service| match service {
+fn why(timeline: &Timeline, evidence: &Evidence) -> Vec<Diagnosis> {
+    diagnose(timeline, &events::catalogue::services().unwrap(), |service| match service {
         "inventory" => evidence.clone(),
-        other => Sight { deliveries: all_handled(other, std::slice::from_ref(timeline)), ..alive() },
+        other => Evidence { deliveries: all_handled(other, std::slice::from_ref(timeline)), ..alive() },
     })
 }
 
@@ -77,7 +83,7 @@ fn young() -> Timeline {
 }
 
 /// The report of `flows stuck` when inventory gives this evidence, and the other services have handled everything.
-fn report(command: &Stuck, flows: &[Timeline], inventory: &Sight, blocked: &[Blocked]) -> Report {
+fn report(command: &Stuck, flows: &[Timeline], inventory: &Evidence, blocked: &[Blocked]) -> Report {
     let kinds = Kinds::new(&events::catalogue::services().unwrap(), &events::flow::all(), [].into());
     let handlers = inventory.handlers.clone();
     let beat = Heartbeat { service: "inventory".to_owned(), instance: ORDER, pending: inventory.pending, handlers };
@@ -99,27 +105,29 @@ fn report(command: &Stuck, flows: &[Timeline], inventory: &Sight, blocked: &[Blo
 }
 
 /// The single cause found for the paid order.
-fn cause(evidence: &Sight) -> Cause {
-    let [Why { service, cause, .. }] = &why(&paid(), evidence)[..] else { panic!("{:?}", why(&paid(), evidence)) };
+fn cause(evidence: &Evidence) -> Cause {
+    let [Diagnosis { service, cause, .. }] = &why(&paid(), evidence)[..] else {
+        panic!("{:?}", why(&paid(), evidence))
+    };
     assert_eq!(service, "inventory");
     cause.clone()
 }
 
 #[test]
 fn a_service_without_heartbeat_or_reply_is_down() {
-    assert_eq!(cause(&Sight::default()), Cause::SubscriberDown);
+    assert_eq!(cause(&Evidence::default()), Cause::SubscriberDown);
 }
 
 #[test]
 fn a_delivery_without_a_record_was_not_reached() {
-    let evidence = Sight { deliveries: vec![noted()], ..alive() };
+    let evidence = Evidence { deliveries: vec![noted()], ..alive() };
     assert_eq!(cause(&evidence), Cause::NotReached { subscriber: "reserve-stock".to_owned(), pending: Some(5) });
 }
 
 #[test]
 fn a_dead_letter_is_named_with_its_reason() {
     let evidence =
-        Sight { deliveries: vec![noted(), delivered(2, "reserve-stock", "dead", Some("rejected"))], ..alive() };
+        Evidence { deliveries: vec![noted(), delivered(2, "reserve-stock", "dead", Some("rejected"))], ..alive() };
     let expected = Cause::DeadLetter {
         subscriber: "reserve-stock".to_owned(),
         event_id: Uuid::from_u128(2),
@@ -129,7 +137,7 @@ fn a_dead_letter_is_named_with_its_reason() {
     };
     assert_eq!(cause(&evidence), expected);
     assert!(cause(&evidence).needs_a_person());
-    let evidence = Sight { deliveries: vec![delivered(2, "reserve-stock", "parked", Some("bad_body"))], ..alive() };
+    let evidence = Evidence { deliveries: vec![delivered(2, "reserve-stock", "parked", Some("bad_body"))], ..alive() };
     assert!(matches!(cause(&evidence), Cause::DeadLetter { reason, .. } if reason == "bad_body"));
 }
 
@@ -137,7 +145,7 @@ fn a_dead_letter_is_named_with_its_reason() {
 fn a_parked_delivery_names_the_event_it_waits_behind() {
     let behind = Some(Uuid::from_u128(77));
     let parked = Delivered { behind, ..delivered(2, "reserve-stock", "parked", Some("behind")) };
-    let evidence = Sight { deliveries: vec![noted(), parked], ..alive() };
+    let evidence = Evidence { deliveries: vec![noted(), parked], ..alive() };
     let expected = Cause::ParkedBehind { subscriber: "reserve-stock".to_owned(), behind: Uuid::from_u128(77) };
     assert_eq!(cause(&evidence), expected);
 }
@@ -156,7 +164,7 @@ fn the_blocker_of_a_key_is_named_and_needs_an_operator_only_if_it_is_dead_or_pau
         let blocker =
             Blocker { id: Some(12), subscriber, event_id: earlier, event_type, flow_id: None, why: why.to_owned() };
         let blocked = [Blocked { event_id, subscriber: "reserve-stock".to_owned(), blocker }];
-        let evidence = Sight { deliveries: vec![noted(), parked], ..alive() };
+        let evidence = Evidence { deliveries: vec![noted(), parked], ..alive() };
         let text = |open| report(&command(open), &[young()], &evidence, &blocked).to_string();
         let expected = format!(
             "\n  parked: reserve-stock waits behind release-stock on orders.order_cancelled.v1 {earlier} (inventory/12), {words}\n"
@@ -172,9 +180,10 @@ fn a_delivery_that_waits_in_its_lane_names_the_retry_before_it() {
     evidence.handlers.push(Handler {
         subscriber: "audit".to_owned(),
         watermark: None,
-        retrying: vec![Trouble { event_id, attempt: 1, attempts_max: 5, next_at: at(2_000), error: "boom".to_owned() }],
+        retrying: vec![Retry { event_id, attempt: 1, attempts_max: 5, next_at: at(2_000), error: "boom".to_owned() }],
     });
-    let report = report(&command(true), &[young()], &Sight { deliveries: vec![noted()], ..evidence }, &[]).to_string();
+    let report =
+        report(&command(true), &[young()], &Evidence { deliveries: vec![noted()], ..evidence }, &[]).to_string();
     let expected = format!(
         "not reached: reserve-stock waits behind audit on orders.order_created.v1 {event_id}, which is retrying"
     );
@@ -190,14 +199,16 @@ fn a_parked_retry_is_no_dead_letter_and_a_missing_subscriber_has_not_failed() {
     ] {
         let parked = delivered(2, "reserve-stock", "parked", Some("retrying"));
         let parked = Delivered { attempts: Some(attempts), error: Some(error.to_owned()), ..parked };
-        let cause = cause(&Sight { deliveries: vec![delivered(1, "note-order", "handled", None), parked], ..alive() });
+        let cause =
+            cause(&Evidence { deliveries: vec![delivered(1, "note-order", "handled", None), parked], ..alive() });
         assert_eq!((cause.to_string(), cause.needs_a_person()), (expected, false));
     }
 }
 
 #[test]
 fn a_retry_reports_its_attempt_next_time_and_error() {
-    let mut evidence = Sight { deliveries: vec![noted(), delivered(2, "reserve-stock", "retrying", None)], ..alive() };
+    let mut evidence =
+        Evidence { deliveries: vec![noted(), delivered(2, "reserve-stock", "retrying", None)], ..alive() };
     let retrying = |attempt, attempts_max, next_at| Cause::Retrying {
         subscriber: "reserve-stock".to_owned(),
         attempt,
@@ -207,7 +218,7 @@ fn a_retry_reports_its_attempt_next_time_and_error() {
     };
     // No heartbeat from the retrying process: the stored attempt count is still known.
     assert_eq!(cause(&evidence), retrying(2, None, None));
-    let trouble = Trouble {
+    let trouble = Retry {
         event_id: Uuid::from_u128(2),
         attempt: 3,
         attempts_max: 5,
@@ -223,7 +234,7 @@ fn a_retry_reports_its_attempt_next_time_and_error() {
 }
 
 #[test]
-fn a_event_in_the_outbox_is_not_published_yet() {
+fn an_event_in_the_outbox_is_not_published_yet() {
     let waiting = Unpublished {
         event_type: "inventory.inventory_reserved.v1".to_owned(),
         key: ORDER.to_string(),
@@ -238,24 +249,25 @@ fn a_event_in_the_outbox_is_not_published_yet() {
         given_up: false,
     };
     let handled = delivered(2, "reserve-stock", "handled", None);
-    let evidence = Sight { deliveries: vec![noted(), handled.clone()], unpublished: vec![waiting.clone()], ..alive() };
+    let evidence =
+        Evidence { deliveries: vec![noted(), handled.clone()], unpublished: vec![waiting.clone()], ..alive() };
     assert_eq!(cause(&evidence), expected);
     let dead = Unpublished { dead: true, ..waiting.clone() };
-    let evidence = Sight { unpublished: vec![dead], ..evidence };
+    let evidence = Evidence { unpublished: vec![dead], ..evidence };
     assert!(cause(&evidence).needs_a_person());
     // An event of another order is not a cause.
     let other = Unpublished { key: "other".to_owned(), ..waiting };
-    let evidence = Sight { deliveries: vec![noted(), handled], unpublished: vec![other], ..alive() };
+    let evidence = Evidence { deliveries: vec![noted(), handled], unpublished: vec![other], ..alive() };
     assert!(matches!(cause(&evidence), Cause::NothingEmitted { .. }));
 }
 
 #[test]
 fn a_handler_that_published_nothing_is_reported_with_its_reason() {
     let handled = delivered(2, "reserve-stock", "handled", None);
-    let evidence = Sight { deliveries: vec![noted(), handled], ..alive() };
+    let evidence = Evidence { deliveries: vec![noted(), handled], ..alive() };
     assert_eq!(cause(&evidence), Cause::NothingEmitted { subscriber: "reserve-stock".to_owned(), reason: None });
     let skipped = delivered(2, "reserve-stock", "no_effect", Some("already_cancelled"));
-    let evidence = Sight { deliveries: vec![skipped, delivered(1, "note-order", "handled", None)], ..alive() };
+    let evidence = Evidence { deliveries: vec![skipped, delivered(1, "note-order", "handled", None)], ..alive() };
     // The subscriber that gave no reason is the more informative cause.
     assert_eq!(cause(&evidence), Cause::NothingEmitted { subscriber: "note-order".to_owned(), reason: None });
 }
@@ -263,7 +275,7 @@ fn a_handler_that_published_nothing_is_reported_with_its_reason() {
 #[test]
 fn the_cause_may_be_the_delivery_of_a_steps_other_event() {
     // The payment was handled first and waits for the order, which is a dead letter of `note-order`.
-    let evidence = Sight {
+    let evidence = Evidence {
         deliveries: vec![
             delivered(1, "note-order", "dead", Some("rejected")),
             delivered(2, "reserve-stock", "no_effect", Some("awaiting_order")),
@@ -292,14 +304,14 @@ fn the_cause_is_unknown_when_the_service_cannot_be_queried() {
     };
     let handled = delivered(2, "reserve-stock", "handled", None);
     for deliveries in [Vec::new(), vec![noted()], vec![noted(), handled]] {
-        let evidence = Sight { explained: false, unasked: unasked.clone(), deliveries, ..alive() };
+        let evidence = Evidence { explained: false, unasked: unasked.clone(), deliveries, ..alive() };
         assert_eq!(cause(&evidence), expected);
     }
-    let refused = Sight { unasked: unasked.clone(), ..Sight::default() };
+    let refused = Evidence { unasked: unasked.clone(), ..Evidence::default() };
     assert_eq!(cause(&refused), expected, "the service may be running");
     // Answers received before the failure stay valid.
     let deliveries = vec![delivered(2, "reserve-stock", "dead", Some("rejected"))];
-    let evidence = Sight { explained: false, unasked, deliveries, ..alive() };
+    let evidence = Evidence { explained: false, unasked, deliveries, ..alive() };
     assert!(matches!(cause(&evidence), Cause::DeadLetter { .. }));
 }
 
@@ -307,7 +319,7 @@ fn the_cause_is_unknown_when_the_service_cannot_be_queried() {
 fn a_step_without_a_subscriber_is_reported() {
     let services: Vec<_> =
         events::catalogue::services().unwrap().into_iter().filter(|entry| entry.service != "inventory").collect();
-    let found = cause::of(&paid(), &services, |_| alive());
+    let found = diagnose(&paid(), &services, |_| alive());
     // The step for the whole order is also open, and has no subscriber either.
     assert!(
         found.iter().any(|why| why.service == "inventory" && why.cause == Cause::NoSubscriber { actions: Vec::new() })
@@ -325,8 +337,8 @@ fn flows_are_grouped_by_subscriber_and_error_ignoring_numbers() {
     let flow = |id: u128, error: &str| {
         let mut flow = paid();
         flow.flow_id = Uuid::from_u128(id);
-        flow.facts.iter_mut().for_each(|event| event.key = flow.flow_id.to_string());
-        flow.facts[1].occurrence_id = Uuid::from_u128(id);
+        flow.events.iter_mut().for_each(|event| event.key = flow.flow_id.to_string());
+        flow.events[1].occurrence_id = Uuid::from_u128(id);
         let dead =
             Delivered { error: Some(error.to_owned()), ..delivered(id, "reserve-stock", "dead", Some("rejected")) };
         (flow, dead)
@@ -334,7 +346,7 @@ fn flows_are_grouped_by_subscriber_and_error_ignoring_numbers() {
     let (flows, mut deliveries): (Vec<Timeline>, Vec<Delivered>) =
         [flow(101, "row 17 is locked"), flow(102, "row 9 is locked"), flow(103, "out of paper")].into_iter().unzip();
     deliveries.push(noted());
-    let report = report(&command(false), &flows, &Sight { deliveries, ..alive() }, &[]);
+    let report = report(&command(false), &flows, &Evidence { deliveries, ..alive() }, &[]);
     let groups = serde_json::to_value(&report).unwrap();
     let counts: Vec<_> = groups["groups"].as_array().unwrap().iter().map(|group| group["count"].clone()).collect();
     assert_eq!((&groups["flows"], counts), (&json!(3), vec![json!(2), json!(1)]));
@@ -360,7 +372,7 @@ fn flows_are_grouped_by_subscriber_and_error_ignoring_numbers() {
 #[test]
 fn a_flow_on_time_is_stuck_only_when_it_needs_an_operator() {
     let groups = |stuck: Stuck, deliveries: Vec<Delivered>| {
-        let report = report(&stuck, &[young()], &Sight { deliveries, ..alive() }, &[]);
+        let report = report(&stuck, &[young()], &Evidence { deliveries, ..alive() }, &[]);
         serde_json::to_value(&report).unwrap()["groups"].as_array().unwrap().len()
     };
     let dead = || vec![noted(), delivered(2, "reserve-stock", "dead", Some("rejected"))];

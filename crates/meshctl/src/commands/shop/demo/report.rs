@@ -7,10 +7,10 @@ use serde_json::json;
 
 use super::scenario::Scenario;
 use crate::commands::demo_run::DemoRun;
-use crate::commands::flows::phrase::money;
-use crate::commands::flows::timeline::Timeline;
 use crate::commands::shop::demo_data::{CURRENCY, SCALE};
 use crate::commands::shop::http::Order;
+use flows::Timeline;
+use flows::summary::money;
 
 /// All four orders.
 #[derive(Debug, Serialize)]
@@ -65,7 +65,7 @@ impl Ended {
     /// Compares an order's outcome with the scenario's expectations.
     pub(super) fn new(scenario: &Scenario, order: Order, timeline: Option<Timeline>, moved: Moved) -> Self {
         let Moved { charged, reserved, mails } = moved;
-        let expected_mails = scenario.facts.iter().filter(|event| MAILED_EVENTS.contains(event)).count();
+        let expected_mails = scenario.events.iter().filter(|event| MAILED_EVENTS.contains(event)).count();
         let mut problems = Vec::new();
         let mut expect = |right: bool, problem: String| {
             if !right {
@@ -81,8 +81,8 @@ impl Ended {
         match &timeline {
             None => expect(false, "the stream has no event of it".to_owned()),
             Some(timeline) => {
-                let events = facts(timeline);
-                let expected = sorted(scenario.facts.to_vec());
+                let events = event_names(timeline);
+                let expected = sorted(scenario.events.to_vec());
                 expect(
                     events == expected,
                     format!("its events are {}, not {}", events.join(", "), expected.join(", ")),
@@ -96,8 +96,8 @@ impl Ended {
 }
 
 /// The names of a flow's events, sorted.
-pub(super) fn facts(timeline: &Timeline) -> Vec<&str> {
-    sorted(timeline.facts.iter().map(::flows::TimelineEvent::qualified_name).collect())
+pub(super) fn event_names(timeline: &Timeline) -> Vec<&str> {
+    sorted(timeline.events.iter().map(::flows::TimelineEvent::qualified_name).collect())
 }
 
 fn sorted(mut names: Vec<&str>) -> Vec<&str> {

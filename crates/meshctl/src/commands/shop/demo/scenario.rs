@@ -21,7 +21,7 @@ pub(super) struct Scenario {
     /// The expected cancellation reason.
     pub(super) reason: Option<&'static str>,
     /// The exact set of expected events, as `<domain>.<event>`, in any order.
-    pub(super) facts: &'static [&'static str],
+    pub(super) events: &'static [&'static str],
     /// The expected net charge.
     pub(super) charged: i64,
     /// The expected number of units that stay reserved.
@@ -36,7 +36,7 @@ pub(super) const ALL: [Scenario; 4] = [
         cancelled_in_flight: false,
         status: "confirmed",
         reason: None,
-        facts: &[
+        events: &[
             "orders.order_created",
             "payments.payment_processed",
             "inventory.inventory_reserved",
@@ -52,7 +52,7 @@ pub(super) const ALL: [Scenario; 4] = [
         cancelled_in_flight: false,
         status: "cancelled",
         reason: Some("payment_declined"),
-        facts: &["orders.order_created", "payments.payment_declined", "orders.order_cancelled"],
+        events: &["orders.order_created", "payments.payment_declined", "orders.order_cancelled"],
         charged: 0,
         reserved: 0,
     },
@@ -63,7 +63,7 @@ pub(super) const ALL: [Scenario; 4] = [
         cancelled_in_flight: false,
         status: "cancelled",
         reason: Some("out_of_stock"),
-        facts: &[
+        events: &[
             "orders.order_created",
             "payments.payment_processed",
             "inventory.inventory_failed",
@@ -82,7 +82,7 @@ pub(super) const ALL: [Scenario; 4] = [
         reason: Some("customer"),
         // Inventory is suspended until the refund is issued. It then consumes the payment before the cancellation, in stream
         // order, so it reserves and then releases.
-        facts: &[
+        events: &[
             "orders.order_created",
             "payments.payment_processed",
             "orders.order_cancelled",

@@ -65,9 +65,9 @@ pub(super) fn ended(sent: &[Sent], events: &EventsByFlow) -> usize {
 
 /// The flow's terminal event, provided that all required compensations are also present.
 fn end(events: &[Seen]) -> Option<&Seen> {
-    let has = |name: &str| events.iter().any(|seen| seen.fact == name);
-    let end = events.iter().find(|seen| matches!(&*seen.fact, "orders.order_confirmed" | "orders.order_cancelled"))?;
-    let cancelled = end.fact == "orders.order_cancelled";
+    let has = |name: &str| events.iter().any(|seen| seen.event == name);
+    let end = events.iter().find(|seen| matches!(&*seen.event, "orders.order_confirmed" | "orders.order_cancelled"))?;
+    let cancelled = end.event == "orders.order_cancelled";
     // A cancelled flow has ended only when its earlier effects are undone.
     let owes_refund = cancelled && has("payments.payment_processed") && !has("payments.refund_issued");
     let owes_release = cancelled && has("inventory.inventory_reserved") && !has("inventory.inventory_released");
@@ -75,7 +75,7 @@ fn end(events: &[Seen]) -> Option<&Seen> {
 }
 
 fn kind(end: &Seen) -> Option<Kind> {
-    match (&*end.fact, end.reason.as_deref()) {
+    match (&*end.event, end.reason.as_deref()) {
         ("orders.order_confirmed", _) => Some(Kind::Confirmed),
         (_, Some("payment_declined")) => Some(Kind::Declined),
         (_, Some("out_of_stock")) => Some(Kind::OutOfStock),
@@ -116,7 +116,7 @@ impl Report {
         let found = kind(end);
         if let Some(kind) = found {
             *self.ended.entry(kind).or_default() += 1;
-            let begun = events.iter().find(|seen| seen.fact == "orders.order_created").unwrap_or(end);
+            let begun = events.iter().find(|seen| seen.event == "orders.order_created").unwrap_or(end);
             times.entry(kind).or_default().push(end.stored_at.unix_millis() - begun.time.unix_millis());
         }
         if found != Some(order.meant) {
@@ -129,8 +129,8 @@ impl Report {
         if self.wrong.len() < NAMED {
             let found = match last {
                 None => "no event".to_owned(),
-                Some(Seen { fact: event, reason: None, .. }) => event.clone(),
-                Some(Seen { fact: event, reason: Some(reason), .. }) => format!("{event} ({reason})"),
+                Some(Seen { event, reason: None, .. }) => event.clone(),
+                Some(Seen { event, reason: Some(reason), .. }) => format!("{event} ({reason})"),
             };
             self.wrong.push(Wrong { order_id: order.order_id, meant: order.meant, found });
         }

@@ -21,7 +21,7 @@ fn at(millis: i64) -> Timestamp {
 
 fn seen(event: &str, stored_ms: i64, reason: Option<&str>) -> Seen {
     Seen {
-        fact: event.to_owned(),
+        event: event.to_owned(),
         time: at(stored_ms - 1),
         stored_at: at(stored_ms),
         reason: reason.map(str::to_owned),

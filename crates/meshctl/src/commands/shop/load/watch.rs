@@ -11,13 +11,13 @@ use envelope::Timestamp;
 use tokio::task::JoinHandle;
 use uuid::Uuid;
 
-use crate::commands::flows::fact::StoredFact;
+use flows::RecordedEvent;
 
 /// An event without its body: enough to determine how and when its flow ended.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct Seen {
     /// `<domain>.<event>`.
-    pub(super) fact: String,
+    pub(super) event: String,
     /// When it happened.
     pub(super) time: Timestamp,
     /// When it was stored.
@@ -31,7 +31,7 @@ pub(super) type EventsByFlow = HashMap<Uuid, Vec<Seen>>;
 
 /// A background reader of all events stored from now on.
 pub(super) struct Watched {
-    facts: Arc<Mutex<EventsByFlow>>,
+    events: Arc<Mutex<EventsByFlow>>,
     reading: JoinHandle<()>,
 }
 
@@ -43,18 +43,18 @@ impl Watched {
         let read = Arc::clone(&events);
         let reading = tokio::spawn(async move {
             while let Ok(message) = messages.next().await.inspect_err(|error| say(format_args!("{error:#}"))) {
-                if let Ok(event) = StoredFact::read(&message) {
+                if let Ok(event) = RecordedEvent::read(&message) {
                     let mut events = read.lock().unwrap_or_else(PoisonError::into_inner);
                     events.entry(event.metadata.correlation_id).or_default().push(Seen::of(&event));
                 }
             }
         });
-        Ok(Self { facts: events, reading })
+        Ok(Self { events, reading })
     }
 
     /// The events read so far.
-    pub(super) fn facts(&self) -> MutexGuard<'_, EventsByFlow> {
-        self.facts.lock().unwrap_or_else(PoisonError::into_inner)
+    pub(super) fn events(&self) -> MutexGuard<'_, EventsByFlow> {
+        self.events.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Fails if the reader has stopped.
@@ -74,9 +74,9 @@ impl Drop for Watched {
 }
 
 impl Seen {
-    fn of(event: &StoredFact) -> Self {
+    fn of(event: &RecordedEvent) -> Self {
         Self {
-            fact: event.qualified_name(),
+            event: event.qualified_name(),
             time: event.metadata.time,
             stored_at: event.stored_at,
             reason: event.data["reason"].as_str().map(str::to_owned),

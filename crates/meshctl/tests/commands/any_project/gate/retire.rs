@@ -1,7 +1,7 @@
 //! Tests `retire service` and `retire event`.
 
+use client::declarations::{of_mesh, store};
 use futures_util::StreamExt;
-use meshctl::declarations::{of_mesh, store};
 use rig::travel::{OPERATOR, World};
 use serde_json::{Value, json};
 

@@ -2,14 +2,14 @@
 
 use std::fs;
 
+use client::broker::Broker;
+use client::target::{NatsTls, Target};
 use envelope::Timestamp;
-use meshctl::broker::Broker;
-use meshctl::contracts::folder::hash;
-use meshctl::dev::servers::nats_users;
-use meshctl::permissions::user;
-use meshctl::project::contracts::files::ContractFiles;
-use meshctl::target::{NatsTls, Target};
+use project::contracts::files::ContractFiles;
+use project::contracts::folder::hash;
+use project::permissions::user;
 use rig::travel::{OPERATOR, World};
+use sandbox::users::nats_users;
 use serde_json::{Value, json};
 use testkit::{Nats, NatsOptions};
 use tokio::time::{Duration, interval};

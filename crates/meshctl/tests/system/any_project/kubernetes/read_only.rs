@@ -1,6 +1,6 @@
 //! Tests the read-only key that `secrets admit` gives a team.
 
-use meshctl::broker::Broker;
+use client::broker::Broker;
 use rig::checkout;
 use serde_json::{Value, json};
 

@@ -64,9 +64,9 @@ async fn a_reader_that_loses_its_consumer_receives_no_older_events() {
     broker.api(&format!("CONSUMER.DELETE.{STREAM}.{consumer}"), &json!({})).await.unwrap();
     store(&broker, after).await;
     let received = wait::until("what was stored since then", WITHIN, || async {
-        let events = watched.facts();
+        let events = watched.events();
         if events.contains_key(&after) { Ok(()) } else { Err(format!("{events:?}")) }
     });
     received.await.unwrap();
-    assert_eq!(watched.facts().keys().collect::<Vec<_>>(), [&after]);
+    assert_eq!(watched.events().keys().collect::<Vec<_>>(), [&after]);
 }
