@@ -81,17 +81,6 @@ async fn by_name(broker: &Broker, services: &BTreeSet<String>, patience: Duratio
     join_all(asked).await.into_iter().flatten().flatten().flatten().collect()
 }
 
-/// Refuses to use an endpoint that only some replicas of a service have, as during an upgrade.
-pub async fn require_of_all_replicas(broker: &Broker, service: &str, endpoint_name: &str) -> anyhow::Result<()> {
-    let subject = control::subject(service, endpoint_name);
-    let replicas = by_name(broker, &BTreeSet::from([service.to_owned()]), Duration::MAX).await;
-    anyhow::ensure!(
-        replicas.iter().all(|replica| replica.endpoints.iter().any(|endpoint| endpoint.subject == subject)),
-        "a replica of {service} runs a release without {endpoint_name}: finish its upgrade first"
-    );
-    Ok(())
-}
-
 /// Lists the stream's consumers. Stream info is requested first because it fails sooner without a leader; the list waits for
 /// each consumer's leader.
 async fn consumers(broker: &Broker) -> anyhow::Result<Vec<ConsumerInfo>> {

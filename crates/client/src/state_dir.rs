@@ -9,7 +9,7 @@ use std::time::Duration;
 use anyhow::Context;
 use cli_base::outcome::Failure;
 
-use crate::target::{DevRecord, RunRecord};
+use crate::target::DevRecord;
 
 const RECORD: &str = "dev.json";
 const LOCK: &str = "dev.lock";
@@ -102,11 +102,6 @@ impl StateDir {
     /// # Errors
     /// When the record cannot be read.
     pub fn running(&self) -> anyhow::Result<Option<DevRecord>> {
-        Ok(self.run()?.map(|run| run.mesh))
-    }
-
-    /// Like `running`, and includes the observer.
-    pub fn run(&self) -> anyhow::Result<Option<RunRecord>> {
         let path = self.path.join(RECORD);
         if !path.exists() || !self.is_held()? {
             return Ok(None);
@@ -134,11 +129,6 @@ impl RunLock {
     /// # Errors
     /// When the file cannot be written.
     pub fn publish(&self, record: &DevRecord) -> anyhow::Result<()> {
-        self.publish_run(&RunRecord { mesh: record.clone(), observer: None })
-    }
-
-    /// Like `publish`, and includes the observer.
-    pub fn publish_run(&self, record: &RunRecord) -> anyhow::Result<()> {
         let partial = self.record.with_extension("json.partial");
         let write = || {
             // It holds the passwords of the databases.

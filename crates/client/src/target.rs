@@ -37,21 +37,13 @@ pub struct DevRecord {
     pub nats: NatsRecord,
     /// The replicas of each service.
     pub services: BTreeMap<String, Vec<ServiceRecord>>,
-}
-
-/// All of `dev.json`.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub struct RunRecord {
-    /// The broker and the services.
-    #[serde(flatten)]
-    pub mesh: DevRecord,
     /// The observer, if the run has started one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub observer: Option<ObserverRecord>,
 }
 
 /// The observer of a `dev` run.
-#[derive(Debug, Clone, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ObserverRecord {
     /// The address of its pages and its API.
     pub http_url: String,

@@ -20,19 +20,7 @@ pub struct ExplainRequest {
     pub keys: Vec<String>,
 }
 
-/// The part of the [reply](ExplainReply) that every release gives.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct Explained {
-    /// Every known delivery of the events. One that is missing has not begun.
-    pub deliveries: Vec<Delivered>,
-    /// Events of the keys that are committed and not yet in the stream.
-    pub unpublished: Vec<Unpublished>,
-    /// Events that are scheduled in the flows that start from the keys.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub scheduled: Vec<Scheduled>,
-}
-
-/// The whole reply.
+/// The reply.
 ///
 /// Its lists are read in the order in which work moves: deliveries, scheduled events, the outbox. So an event that a
 /// handled delivery has published is in a complete reply, or was in the stream before the reply was sent.
@@ -49,15 +37,13 @@ pub struct ExplainReply {
     pub redrives: Vec<Redrive>,
     /// Events that are scheduled in the keys' flows.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub scheduled: Vec<ScheduledRow>,
+    pub scheduled: Vec<Scheduled>,
     /// Events of the keys, and of their flows, that are committed and not yet in the stream.
-    pub unpublished: Vec<OutboxRow>,
+    pub unpublished: Vec<Unpublished>,
     /// The open joins of the saga states that have one of the keys, or that a step for one of the events has used.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub joins: Vec<OpenJoin>,
-    /// Whether `scheduled` and `unpublished` have all events of the flows. They may be cut at a limit, and release
-    /// 0.2.0 searches its outbox only by key.
-    #[serde(default)]
+    /// Whether `scheduled` and `unpublished` have all events of the flows. They may be cut at a limit.
     pub is_complete: bool,
 }
 
@@ -80,29 +66,6 @@ pub struct Redrive {
     pub who: String,
     /// The operator's reason.
     pub because: String,
-}
-
-/// A scheduled event with its key.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ScheduledRow {
-    /// The event.
-    #[serde(flatten)]
-    pub event: Scheduled,
-    /// Its key. Release 0.2.0 does not give it.
-    pub key: Option<String>,
-}
-
-/// An event in the outbox, with its place in a flow.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct OutboxRow {
-    /// The event.
-    #[serde(flatten)]
-    pub event: Unpublished,
-    /// The flow that has published it; for the first event of a linked flow, the flow that starts that one. Release
-    /// 0.2.0 does not give it.
-    pub flow_id: Option<Uuid>,
-    /// The event that caused it.
-    pub caused_by: Option<Uuid>,
 }
 
 /// A join in a saga's state that still waits for some of its parts.
@@ -167,6 +130,8 @@ pub struct Scheduled {
     pub flow_id: Uuid,
     /// `<domain>.<event>`.
     pub event: String,
+    /// Its key.
+    pub key: String,
     /// When it is published.
     pub due_at: Timestamp,
     /// The event whose handler scheduled it.
@@ -225,4 +190,9 @@ pub struct Unpublished {
     pub error: Option<String>,
     /// The time since its commit.
     pub waiting_seconds: f64,
+    /// The flow that has published it; for the first event of a linked flow, the flow that starts that one. None if its header
+    /// cannot be read.
+    pub flow_id: Option<Uuid>,
+    /// The event that caused it.
+    pub caused_by: Option<Uuid>,
 }

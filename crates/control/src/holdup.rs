@@ -7,7 +7,7 @@ use uuid::Uuid;
 
 use crate::explain::Blocker;
 
-/// Asks for [`Holdups`]. A service of release 0.3.0 or earlier refuses it.
+/// Asks for [`Holdups`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct HoldupsRequest {

@@ -26,16 +26,11 @@ pub struct Preview {
     pub reaches_back_to: Option<Timestamp>,
     /// The subscriber's latest rebuild.
     pub latest: Option<Rebuild>,
-}
-
-/// The reply to `rebuild.preview`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct PreviewWithGaps {
-    /// The messages that the stream holds.
-    #[serde(flatten)]
-    pub preview: Preview,
-    /// None from a release that does not count them.
-    pub gaps: Option<Gaps>,
+    /// The messages that were deleted from within the stream.
+    pub gaps: Gaps,
+    /// The subscribers that the rebuild feeds. A replica of 0.5.0 lists none, and feeds the named one only.
+    #[serde(default)]
+    pub subscribers: Vec<String>,
 }
 
 /// Messages that were deleted from the stream, whose effects a rebuild loses.

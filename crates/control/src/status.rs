@@ -10,7 +10,7 @@ use crate::gap::Gap;
 
 /// The state of one process.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Status {
+pub struct StatusReply {
     /// The report of `/readyz`, and background tasks that are failing.
     #[serde(flatten)]
     pub readiness: Report,
@@ -18,15 +18,7 @@ pub struct Status {
     /// `server_open` and `server_most` for the whole server, `server_started` in microseconds, and `has_pooler` as 0 or 1.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub database_connections: Option<BTreeMap<String, u64>>,
-}
-
-/// The whole answer of a process that is asked for its status.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct StatusReply {
-    /// The state of the process.
-    #[serde(flatten)]
-    pub status: Status,
-    /// Absent unless the process is the sidecar of a program, of release 0.4.0 or later.
+    /// Absent unless the process is the sidecar of a program.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub versions: Option<Versions>,
     /// Present while the process delivers nothing, because it may have missed events.
@@ -51,7 +43,7 @@ pub enum LibraryVersion {
     NoLibrary,
     /// The program has not answered yet.
     NoAnswer,
-    /// The program answers without a version, as the libraries before 0.4.0 do.
+    /// The program answers without a version, as a library of another maker may.
     Unreported,
     /// The library has reported this version.
     Reported(String),

@@ -47,7 +47,7 @@ pub(crate) fn router(observer: Observer) -> Router {
 async fn overview(State(observer): State<Observer>, page: Page) -> Response {
     page.show("overview.html", async {
         let summary = observer.overview().await?;
-        let minutes = &summary.summary.minutes;
+        let minutes = &summary.minutes;
         let (rate, latency) = (plot::rate(minutes), plot::latency(minutes));
         Ok(context! { summary => Serde(&summary), rate => Serde(rate), latency => Serde(latency) })
     })

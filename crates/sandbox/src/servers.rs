@@ -242,5 +242,5 @@ fn record(nats: &Nats, replicas: &[Replica]) -> anyhow::Result<DevRecord> {
     let services = replicas.iter().map(|replica| (replica.service().to_owned(), vec![replica.record()])).collect();
     let operator_creds = nats.creds_file(OPERATOR)?.to_owned();
     let nats = NatsRecord { url: nats.url(), monitor_url: nats.monitor_url(), operator_creds };
-    Ok(DevRecord { pid: std::process::id(), nats, services })
+    Ok(DevRecord { pid: std::process::id(), nats, services, observer: None })
 }

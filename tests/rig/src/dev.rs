@@ -4,7 +4,7 @@ use std::fs;
 use std::ops::Deref;
 use std::path::PathBuf;
 
-use client::target::{DevRecord, ObserverRecord, RunRecord, ServiceRecord};
+use client::target::{DevRecord, ObserverRecord, ServiceRecord};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use sqlx::PgPool;
@@ -84,18 +84,13 @@ impl Dev {
         logged.await.unwrap();
     }
 
-    fn read_record(&self) -> RunRecord {
-        serde_json::from_slice(&fs::read(self.state.join("dev.json")).unwrap()).unwrap()
-    }
-
-    /// The broker and the services, as `dev.json` has them now.
     pub fn record(&self) -> DevRecord {
-        self.read_record().mesh
+        serde_json::from_slice(&fs::read(self.state.join("dev.json")).unwrap()).unwrap()
     }
 
     /// The run's own observer.
     pub fn observer(&self) -> ObserverRecord {
-        self.read_record().observer.unwrap()
+        self.record().observer.unwrap()
     }
 
     /// A service's processes: its programs, and then its sidecars.

@@ -256,7 +256,7 @@ fn a_scheduled_event_is_a_healthy_wait_unless_it_is_a_last_deadline() {
     for (names, row, expected) in cases {
         // By then an undo without a known time would be late.
         let waits = survey(order(names).at(60, &kinds), &kinds, &Links::default(), |service, reply| {
-            reply.scheduled.extend(row.event.event.starts_with(service).then(|| row.clone()));
+            reply.scheduled.extend(row.event.starts_with(service).then(|| row.clone()));
             Ok(())
         });
         assert_eq!(essence(&waits), expected, "{row:?}");

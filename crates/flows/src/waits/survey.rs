@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
-use control::explain::{ExplainReply, ExplainRequest, OpenJoin, Scheduled, ScheduledRow};
+use control::explain::{ExplainReply, ExplainRequest, OpenJoin, Scheduled};
 use envelope::{Timestamp, ids};
 use uuid::Uuid;
 
@@ -148,12 +148,12 @@ impl<'a> Survey<'a> {
     /// A service knows only the flow that an event's header names, so the links place its rows.
     fn sort_by_flow(&mut self, service: &str, request: &ExplainRequest, reply: ExplainReply) {
         self.blocked.extend(reply.blocked.into_iter().map(|blocked| BlockedDelivery::new(service, blocked)));
-        for ScheduledRow { event, key } in reply.scheduled {
-            let flow_id = self.links.flow_of(event.flow_id, key.as_deref().unwrap_or_default(), event.caused_by);
+        for event in reply.scheduled {
+            let flow_id = self.links.flow_of(event.flow_id, &event.key, event.caused_by);
             self.scheduled.entry(flow_id).or_default().push(Scheduled { flow_id, ..event });
         }
         for row in reply.unpublished {
-            let event = Unpublished::from(row.event);
+            let event = Unpublished::from(row.clone());
             let Some(header_flow) = row.flow_id else {
                 self.outbox_by_key.entry(event.key.clone()).or_default().push(event);
                 continue;

@@ -1,6 +1,6 @@
 //! Reads the state of the outbox for operators: backlog, leases and failed events.
 
-use control::explain::{OutboxRow, Unpublished};
+use control::explain::Unpublished;
 use control::outbox::{BackingOff, Dead, Group, Outbox};
 use envelope::ids;
 use sqlx::PgPool;
@@ -14,7 +14,7 @@ const LISTED_MAX: i64 = 500;
 const SEARCHED_BY_FLOW_MAX: i64 = 10_000;
 
 /// Lists the unpublished events of these keys and of their flows, and says whether those are all.
-pub(crate) async fn unpublished(pool: &PgPool, keys: &[String]) -> sqlx::Result<(Vec<OutboxRow>, bool)> {
+pub(crate) async fn unpublished(pool: &PgPool, keys: &[String]) -> sqlx::Result<(Vec<Unpublished>, bool)> {
     if keys.is_empty() {
         return Ok((Vec::new(), true));
     }
@@ -48,24 +48,22 @@ pub(crate) async fn unpublished(pool: &PgPool, keys: &[String]) -> sqlx::Result<
         &flows,
         LISTED_MAX,
     );
-    let select = select.map(|row| OutboxRow {
-        event: Unpublished {
-            event_id: row.event_id,
-            event_type: row.event_type,
-            key: row.key,
-            dead: row.dead,
-            attempts: row.attempts,
-            error: row.error,
-            waiting_seconds: row.waiting_seconds,
-        },
+    let select = select.map(|row| Unpublished {
+        event_id: row.event_id,
+        event_type: row.event_type,
+        key: row.key,
+        dead: row.dead,
+        attempts: row.attempts,
+        error: row.error,
+        waiting_seconds: row.waiting_seconds,
         flow_id: row.flow.parse().ok(),
         caused_by: row.cause.parse().ok(),
     });
     let mut rows = select.fetch_all(pool).await?;
     let is_complete = is_short && (rows.len() as i64) < LISTED_MAX;
-    let is_wanted = |row: &OutboxRow| {
+    let is_wanted = |row: &Unpublished| {
         let has_key = |key: &String| {
-            *key == row.event.key || row.flow_id.is_some_and(|id| ids::namesakes(id).contains(&ids::flow(key)))
+            *key == row.key || row.flow_id.is_some_and(|id| ids::namesakes(id).contains(&ids::flow(key)))
         };
         keys.iter().any(has_key)
     };

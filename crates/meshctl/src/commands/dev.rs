@@ -23,7 +23,6 @@ use cli_base::output::{Format, say};
 use cli_base::signals::Signals;
 use client::selection::Selection;
 use client::state_dir::StateDir;
-use client::target::RunRecord;
 use client::with::With;
 use futures_util::future::OptionFuture;
 use project::Project;
@@ -160,9 +159,9 @@ impl Dev {
         };
         let mut observer = if with_observer { Some(DevObserver::start(&mesh).await?) } else { None };
         let observer_record = observer.as_ref().map(|observer| observer.record.clone());
-        let record = |mesh: &DevMesh| RunRecord { mesh: mesh.record(), observer: observer_record.clone() };
+        let record = |mesh: &DevMesh| mesh.record(observer_record.clone());
         let requests = add::Requests::open(state)?;
-        lock.publish_run(&record(&mesh))?;
+        lock.publish(&record(&mesh))?;
         if !self.daemon {
             format.print(&Table::new(record(&mesh), mesh.logs(), &project))?;
         }
@@ -170,12 +169,12 @@ impl Dev {
             loop {
                 let request = tokio::select! {
                     request = requests.next() => request,
-                    kept = mesh.keep_alive(|| lock.publish_run(&record(&mesh))) => return kept,
-                    never = reloader.watch(&mesh, || lock.publish_run(&record(&mesh))) => match never {},
+                    kept = mesh.keep_alive(|| lock.publish(&record(&mesh))) => return kept,
+                    never = reloader.watch(&mesh, || lock.publish(&record(&mesh))) => match never {},
                 };
                 let added = request.carry_out(&mut project, &mut mesh, &options).await;
                 reloader.added.clone_from(&project.added);
-                lock.publish_run(&record(&mesh))?;
+                lock.publish(&record(&mesh))?;
                 request.answer(added);
             }
         };

@@ -12,7 +12,6 @@ use clap::Subcommand;
 use cli_base::outcome::Outcome;
 use cli_base::output::Format;
 use client::broker::Broker;
-use client::services;
 use client::target::Target;
 use project::permissions::OPERATOR;
 
@@ -59,10 +58,7 @@ impl Verb {
             Self::List { service } => return list::run(&broker, service.as_deref(), format).await,
             Self::Rebuild(rebuild) => return rebuild.run(&broker, format).await,
             Self::Retire(retire) => return retire.run(&broker, format).await,
-            Self::Pause { named, because } => {
-                services::require_of_all_replicas(&broker, &named.service, Endpoint::SubscriberPause.name()).await?;
-                (named, Endpoint::SubscriberPause, because)
-            }
+            Self::Pause { named, because } => (named, Endpoint::SubscriberPause, because),
             Self::Resume(named) => (named, Endpoint::SubscriberResume, String::new()),
         };
         let request = PauseRequest { subscriber: named.subscriber.clone(), who: named.who.clone(), reason };

@@ -82,13 +82,13 @@ struct Cut {
 }
 
 pub(super) fn draw(page: &TimelinePage) -> Timeline<'_> {
-    let (detail, events) = (&page.detail, &page.detail.events);
+    let events = &page.events;
     let by_id: HashMap<Uuid, &Event> = events.iter().map(|event| (event.id, event)).collect();
     let cause_of = |event: &Event| by_id.get(&event.caused_by?).copied();
     let is_act = |event: &Event| page.acts.iter().any(|act| act.event_id == event.id);
     let groups = fold_rounds(events.iter().map(|event| {
         let likeness = (&event.event, &event.handler, cause_of(event).map(|cause| &cause.event));
-        ((!is_act(event)).then_some(likeness), event.key == detail.flow.key)
+        ((!is_act(event)).then_some(likeness), event.key == page.flow.key)
     }));
     let row_of: HashMap<Uuid, usize> =
         groups.iter().enumerate().flat_map(|(row, group)| group.iter().map(move |at| (events[*at].id, row))).collect();
@@ -103,7 +103,7 @@ pub(super) fn draw(page: &TimelinePage) -> Timeline<'_> {
         times.push(event.offset_ms.max(earliest.unwrap_or(i64::MIN)));
     }
     if !waiting.is_empty() {
-        times.push(times.iter().copied().fold(detail.flow.age_ms, i64::max));
+        times.push(times.iter().copied().fold(page.flow.age_ms, i64::max));
     }
     let Scale { positions, ticks, cuts } = Scale::of(&times);
 
@@ -114,13 +114,13 @@ pub(super) fn draw(page: &TimelinePage) -> Timeline<'_> {
         let failed_attempts = own.map(|delivery| delivery.failed_attempts).sum();
         Row { service: &event.service, subject: Subject::Event { event, failed_attempts }, count, x, cause }
     });
-    let (lanes, rows) = into_lanes(published.chain(waiting).collect(), &detail.lanes);
+    let (lanes, rows) = into_lanes(published.chain(waiting).collect(), &page.lanes);
     Timeline { lanes, rows, ticks, cuts, groups }
 }
 
 /// The rows that reach to the present: deliveries that have not succeeded, and open steps.
 fn waiting<'a>(page: &'a TimelinePage, row_of: &HashMap<Uuid, usize>) -> Vec<Row<'a>> {
-    let (events, expected, mut rows) = (&page.detail.events, &page.detail.expected, Vec::new());
+    let (events, expected, mut rows) = (&page.events, &page.expected, Vec::new());
     let deliveries = events.iter().flat_map(|event| event.deliveries.iter().map(move |delivery| (event, delivery)));
     let unsettled = Vec::from_iter(deliveries.filter(|(_, it)| ["retrying", "parked", "dead"].contains(&&*it.state)));
     for group in fold_alike(unsettled.iter().map(|(_, it)| Some((&it.service, &it.subscriber, &it.state, &it.reason))))

@@ -22,7 +22,7 @@ use crate::clock;
 use crate::error::Error;
 use crate::state::{Model, Observer};
 use crate::store::{Derived, Explanation, FlowRecord, MessagePage, Row};
-use crate::view::{self, Delivery, Event, ExpectedStep, FailedDelivery, FlowDetail, RecordedAct, Time, TimelinePage};
+use crate::view::{self, Delivery, Event, ExpectedStep, FailedDelivery, RecordedAct, Time, TimelinePage};
 
 /// How long a page waits for a service.
 const ASK_TIMEOUT: Duration = Duration::from_secs(1);
@@ -68,14 +68,6 @@ pub(crate) enum Version {
 }
 
 impl Observer {
-    /// A flow by its id, or by the key that it started from, with the first page of its timeline.
-    ///
-    /// # Errors
-    /// When there is no such flow, or the database is unavailable.
-    pub async fn flow(&self, caller: &Caller, name: &str) -> Result<FlowDetail, Error> {
-        Ok(self.timeline(caller, name, &Paging::default()).await?.detail)
-    }
-
     /// A flow with one page of its timeline. Its state, count and anomalies are those of the whole flow.
     ///
     /// # Errors
@@ -114,7 +106,7 @@ impl Observer {
         let context = Context { timeline: &timeline, related: &related, page, model, mask, deliveries, version };
         let events: Vec<Event> = shown.iter().map(|event| context.event(event)).collect();
         let expected: Vec<ExpectedStep> = timeline.expected.iter().map(expected_step).collect();
-        let detail = FlowDetail {
+        Ok(TimelinePage {
             status,
             flow: row(record, mask, now),
             why: whys.into_iter().map(|found| waits::why(found, mask)).collect(),
@@ -125,9 +117,6 @@ impl Observer {
             anomalies: timeline.anomalies.iter().map(|anomaly| mask.text(anomaly)).collect(),
             truncated: page.previous.or(page.next).is_some(),
             masked: mask.is_active(),
-        };
-        Ok(TimelinePage {
-            detail,
             verdict: waits.verdict.as_str().to_owned(),
             waits: waits::waits(&waits, mask),
             related: relations.shown(mask, model),

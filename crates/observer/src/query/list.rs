@@ -13,21 +13,13 @@ use crate::clock;
 use crate::error::Error;
 use crate::state::Observer;
 use crate::store::{Counted, FlowRecord, ListPosition};
-use crate::view::{Choices, FlowList, FlowPage, FlowRow, Lookup, Match, Tally, Time};
+use crate::view::{Choices, FlowList, FlowRow, Lookup, Match, Tally, Time};
 
 const PAGE: u16 = 50;
 const MATCHES_MAX: usize = 20;
 
 impl Observer {
     /// One page of the flows that match.
-    ///
-    /// # Errors
-    /// When the database is unavailable.
-    pub async fn flows(&self, caller: &Caller, filter: &FlowFilter) -> Result<FlowPage, Error> {
-        Ok(self.flow_list(caller, filter).await?.page)
-    }
-
-    /// Like [`Observer::flows`], with the parts of those flows.
     ///
     /// # Errors
     /// When the database is unavailable.
@@ -46,14 +38,14 @@ impl Observer {
         let tally =
             |it: &FlowRecord| Tally { answered: it.parts_answered.unsigned_abs(), total: it.parts.unsigned_abs() };
         let parts = flows.iter().filter(|flow| flow.parts > 0).map(|it| (it.flow_id.to_string(), tally(it))).collect();
-        let page = FlowPage {
+        Ok(FlowList {
             status,
             flows: self.rows(caller, flows).await?,
             total: is_counted.then(|| matching().map(|counted| counted.flows).sum()),
             next_cursor,
             choices: choices(&categories),
-        };
-        Ok(FlowList { page, parts })
+            parts,
+        })
     }
 
     /// The newest flows that match, and all categories at the same instant.

@@ -9,22 +9,14 @@ use crate::clock;
 use crate::error::Error;
 use crate::state::Observer;
 use crate::store::{Activity, Category, Counted, Series, latency, minute_of};
-use crate::view::{CauseCount, Graph, GraphEdge, GraphEvent, KindCount, Minute, Overview, StateCount, Summary, Time};
+use crate::view::{CauseCount, Graph, GraphEdge, GraphEvent, KindCount, Minute, Overview, StateCount, Time};
 
 const MINUTES_SHOWN: i64 = 60;
 /// The minutes that the graph's rates are taken over, the current one included.
 const RATE_MINUTES: i64 = 5;
 
 impl Observer {
-    /// The overview.
-    ///
-    /// # Errors
-    /// When the database is unavailable.
-    pub async fn summary(&self) -> Result<Summary, Error> {
-        Ok(self.overview().await?.summary)
-    }
-
-    /// Like [`Observer::summary`], with what the flows that are on time wait for.
+    /// The overview, with what the flows that are on time wait for.
     ///
     /// # Errors
     /// When the database is unavailable.
@@ -39,7 +31,7 @@ impl Observer {
         };
         let kinds = sums(&categories, |category| Some((category.kind.clone(), category.state.clone()))).into_iter();
         let services = self.services().services;
-        let summary = Summary {
+        Ok(Overview {
             status,
             total: by_state.values().sum(),
             states: FlowState::ALL.map(state).into(),
@@ -49,8 +41,8 @@ impl Observer {
             latency: latency(&activity),
             dead_letters: services.iter().map(|service| service.dead_letters).sum(),
             services,
-        };
-        Ok(Overview { summary, waiting: by_cause(&categories, Category::timely_cause) })
+            waiting: by_cause(&categories, Category::timely_cause),
+        })
     }
 
     /// The declared graph, with current rates and failures.

@@ -8,9 +8,10 @@ use uuid::Uuid;
 
 use super::{Header, RecordedAct, Related, Status, Time};
 
-/// One page of flows, newest first.
+/// One page of flows, newest first, and how far those with parts have come.
 #[derive(Debug, Clone, PartialEq, Serialize, ToSchema)]
-pub struct FlowPage {
+#[non_exhaustive]
+pub struct FlowList {
     /// How current it is.
     pub status: Status,
     /// The flows.
@@ -21,15 +22,6 @@ pub struct FlowPage {
     pub next_cursor: Option<String>,
     /// The values that the filters can take.
     pub choices: Choices,
-}
-
-/// A page of flows, and how far those with parts have come.
-#[derive(Debug, Clone, PartialEq, Serialize, ToSchema)]
-#[non_exhaustive]
-pub struct FlowList {
-    /// The page.
-    #[serde(flatten)]
-    pub page: FlowPage,
     /// By flow id, the parts of the step that the flow is waiting for, if there are several.
     pub parts: BTreeMap<String, Tally>,
 }
@@ -174,31 +166,6 @@ pub struct FlowRow {
     pub cause: Option<String>,
 }
 
-/// A flow with its timeline.
-#[derive(Debug, Clone, PartialEq, Serialize, ToSchema)]
-pub struct FlowDetail {
-    /// How current it is.
-    pub status: Status,
-    /// As in a list.
-    pub flow: FlowRow,
-    /// The terminal events that it has.
-    pub ended_with: Vec<String>,
-    /// Why it has not finished: the deliveries and outbox rows that hold it up, or where it has stopped.
-    pub why: Vec<Why>,
-    /// The services that publish, consume or owe one of its events, in order of appearance.
-    pub lanes: Vec<String>,
-    /// The events of this page, in the order of the stream.
-    pub events: Vec<Event>,
-    /// Its open steps, most urgent first.
-    pub expected: Vec<ExpectedStep>,
-    /// Anomalies, as sentences.
-    pub anomalies: Vec<String>,
-    /// Whether it has events on other pages.
-    pub truncated: bool,
-    /// Whether personal values are masked for this caller.
-    pub masked: bool,
-}
-
 /// The state of one saga for one key.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, ToSchema)]
 #[non_exhaustive]
@@ -221,9 +188,26 @@ pub struct Saga {
 #[derive(Debug, Clone, PartialEq, Serialize, ToSchema)]
 #[non_exhaustive]
 pub struct TimelinePage {
-    /// The flow.
-    #[serde(flatten)]
-    pub detail: FlowDetail,
+    /// How current it is.
+    pub status: Status,
+    /// As in a list.
+    pub flow: FlowRow,
+    /// The terminal events that it has.
+    pub ended_with: Vec<String>,
+    /// Why it has not finished: the deliveries and outbox rows that hold it up, or where it has stopped.
+    pub why: Vec<Why>,
+    /// The services that publish, consume or owe one of its events, in order of appearance.
+    pub lanes: Vec<String>,
+    /// The events of this page, in the order of the stream.
+    pub events: Vec<Event>,
+    /// Its open steps, most urgent first.
+    pub expected: Vec<ExpectedStep>,
+    /// Anomalies, as sentences.
+    pub anomalies: Vec<String>,
+    /// Whether it has events on other pages.
+    pub truncated: bool,
+    /// Whether personal values are masked for this caller.
+    pub masked: bool,
     /// `closed`, `moving`, `resting`, `blocked` (it needs a person), `stalled` (nothing can move it) or `unknown`.
     pub verdict: String,
     /// All that it is known to wait for, the main wait first.

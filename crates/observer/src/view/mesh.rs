@@ -6,29 +6,6 @@ use uuid::Uuid;
 
 use super::{Status, Time};
 
-/// The overview.
-#[derive(Debug, Clone, PartialEq, Serialize, ToSchema)]
-pub struct Summary {
-    /// How current it is.
-    pub status: Status,
-    /// All flows.
-    pub total: u64,
-    /// Flows by state; every state is listed.
-    pub states: Vec<StateCount>,
-    /// Flows by kind and state.
-    pub kinds: Vec<KindCount>,
-    /// Late and stuck flows by cause, the largest group first.
-    pub causes: Vec<CauseCount>,
-    /// The last 60 minutes, oldest first. The last one is not over.
-    pub minutes: Vec<Minute>,
-    /// The time to the terminal event over those minutes.
-    pub latency: Option<Latency>,
-    /// The dead letters of the running services.
-    pub dead_letters: u64,
-    /// The services.
-    pub services: Vec<Service>,
-}
-
 /// The flows in one state.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, ToSchema)]
 pub struct StateCount {
@@ -223,9 +200,24 @@ pub struct Finding {
 #[derive(Debug, Clone, PartialEq, Serialize, ToSchema)]
 #[non_exhaustive]
 pub struct Overview {
-    /// Counts, the last hour and the services.
-    #[serde(flatten)]
-    pub summary: Summary,
+    /// How current it is.
+    pub status: Status,
+    /// All flows.
+    pub total: u64,
+    /// Flows by state; every state is listed.
+    pub states: Vec<StateCount>,
+    /// Flows by kind and state.
+    pub kinds: Vec<KindCount>,
+    /// Late and stuck flows by cause, the largest group first.
+    pub causes: Vec<CauseCount>,
+    /// The last 60 minutes, oldest first. The last one is not over.
+    pub minutes: Vec<Minute>,
+    /// The time to the terminal event over those minutes.
+    pub latency: Option<Latency>,
+    /// The dead letters of the running services.
+    pub dead_letters: u64,
+    /// The services.
+    pub services: Vec<Service>,
     /// The open flows that are neither late nor stuck, by their main wait, most frequent first.
     pub waiting: Vec<CauseCount>,
 }

@@ -12,7 +12,7 @@ use control::holdup::HoldupsRequest;
 use control::operation::{self, Action, Operations, StopRequest};
 use control::rehearsal::RehearseRequest;
 use control::saga::SagasRequest;
-use control::status::{CheckReport, Status, StatusReply};
+use control::status::{CheckReport, StatusReply};
 use replay::protocol::{CaptureRequest, FLOWS_MAX};
 use serde::Serialize;
 
@@ -145,11 +145,7 @@ impl<S: DeadLetterStore> Control<S> {
             });
         }
         let versions = self.lifecycle.readiness().versions();
-        StatusReply {
-            status: Status { readiness, database_connections },
-            versions,
-            gap: self.lifecycle.readiness().gap(),
-        }
+        StatusReply { readiness, database_connections, versions, gap: self.lifecycle.readiness().gap() }
     }
 
     async fn explain(&self, ExplainRequest { events, keys }: ExplainRequest) -> Result<ExplainReply, Refused> {

@@ -1,6 +1,6 @@
 //! Previews, starts and shows rebuilds.
 
-use control::rebuild::{Gaps, Preview, PreviewWithGaps, Rebuild, ShowRequest, StartRequest};
+use control::rebuild::{Preview, Rebuild, ShowRequest, StartRequest};
 use envelope::Timestamp;
 
 use super::request::Refused;
@@ -10,15 +10,6 @@ use crate::store::operation::sanitize_reason;
 use crate::store::postgres::rebuild::model::ReadModel;
 use crate::store::postgres::rebuild::run;
 
-/// The reply to `rebuild.preview`. The released [`PreviewWithGaps`] can get no further field.
-#[derive(serde::Serialize)]
-pub(super) struct Previewed {
-    #[serde(flatten)]
-    messages: PreviewWithGaps,
-    /// The subscribers that the rebuild feeds.
-    subscribers: Vec<&'static str>,
-}
-
 /// Finds a read model by its own name, or by that of a subscriber.
 fn model(rebuilder: &Rebuilder, name: &str) -> Result<ReadModel, Refused> {
     let registry = &rebuilder.registry;
@@ -26,7 +17,7 @@ fn model(rebuilder: &Rebuilder, name: &str) -> Result<ReadModel, Refused> {
     Ok(ReadModel::of(registry, named(registry, name).or_else(of_model)?))
 }
 
-pub(super) async fn preview(rebuilder: &Rebuilder, request: ShowRequest) -> Result<Previewed, Refused> {
+pub(super) async fn preview(rebuilder: &Rebuilder, request: ShowRequest) -> Result<Preview, Refused> {
     let model = model(rebuilder, &request.subscriber)?;
     if let Some(why) = model.refusal() {
         return Err(Refused::Bad(format!("{} cannot be rebuilt: {why}", model.name)));
@@ -39,29 +30,29 @@ pub(super) async fn preview(rebuilder: &Rebuilder, request: ShowRequest) -> Resu
         messages += stream.count(&format!("evt.{version}.*")).await.map_err(failed)?;
     }
     let (lost, gaps) = rebuilder.missing(&model, &state).await.map_err(|error| Refused::failed(&*error))?;
-    let preview = Preview {
+    Ok(Preview {
         event: model.events().join(", "),
         messages,
         other_versions: all.saturating_sub(messages),
         lost,
         reaches_back_to: state.first_stored_at.map(Timestamp::from_offset),
         latest: run::show(rebuilder.pool(), &model).await?,
-    };
-    let subscribers = model.subscribers.iter().map(|subscriber| subscriber.name()).collect();
-    Ok(Previewed { messages: PreviewWithGaps { preview, gaps: Some(gaps) }, subscribers })
+        gaps,
+        subscribers: model.subscribers.iter().map(|subscriber| subscriber.name().to_owned()).collect(),
+    })
 }
 
 pub(super) async fn start(rebuilder: &Rebuilder, request: StartRequest) -> Result<Rebuild, Refused> {
     require_record(&request.who, &request.reason)?;
     let of = ShowRequest { subscriber: request.subscriber.clone() };
-    let PreviewWithGaps { preview: Preview { lost, latest, .. }, gaps } =
-        preview(rebuilder, of.clone()).await?.messages;
+    let Preview { lost, latest, gaps, .. } = preview(rebuilder, of.clone()).await?;
     if lost > 0 && !request.partial {
         return Err(Refused::Conflict(format!(
             "the stream no longer reaches back to its start: {lost} messages are gone"
         )));
     }
-    if let Some(missing @ 1..) = gaps.map(Gaps::total).filter(|_| !request.partial) {
+    let missing = gaps.total();
+    if missing > 0 && !request.partial {
         return Err(Refused::Conflict(format!("up to {missing} of its messages were erased from the stream")));
     }
     let latest = latest.map_or(0, |latest| latest.run);

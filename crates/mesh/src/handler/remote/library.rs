@@ -134,7 +134,7 @@ impl Answer {
         }
     }
 
-    /// The time of each handler in a program's own transaction. A library of release 0.2.0 reports none.
+    /// The time of each handler in a program's own transaction. A library need not report it.
     pub(crate) fn handler_times(self) -> Result<Vec<Duration>, Failure> {
         #[derive(Default, Deserialize)]
         struct Committed {

@@ -7,7 +7,7 @@ pub(crate) mod timers;
 
 use std::time::Duration;
 
-use control::explain::{Scheduled, ScheduledRow};
+use control::explain::Scheduled;
 use envelope::{Metadata, Timestamp, ids};
 use sqlx::{PgConnection, PgPool};
 use time::OffsetDateTime;
@@ -117,7 +117,7 @@ pub(crate) async fn remove(connection: &mut PgConnection, key: &str, event_id: U
 }
 
 /// The scheduled events of the flows that start from these keys, earliest first, and whether those are all.
-pub(crate) async fn of_flows(pool: &PgPool, keys: &[String]) -> sqlx::Result<(Vec<ScheduledRow>, bool)> {
+pub(crate) async fn of_flows(pool: &PgPool, keys: &[String]) -> sqlx::Result<(Vec<Scheduled>, bool)> {
     if keys.is_empty() {
         return Ok((Vec::new(), true));
     }
@@ -139,15 +139,13 @@ pub(crate) async fn of_flows(pool: &PgPool, keys: &[String]) -> sqlx::Result<(Ve
         &flows,
         LISTED_MAX,
     )
-    .map(|row| ScheduledRow {
-        event: Scheduled {
+    .map(|row| Scheduled {
             flow_id: row.flow_id,
             event: row.event,
             due_at: row.due_at.into(),
             caused_by: row.cause_id,
             emitter: row.emitter,
-        },
-        key: Some(row.partition_key),
+        key: row.partition_key,
     })
     .fetch_all(pool)
     .await?;

@@ -51,7 +51,7 @@ impl Add {
             let place = state.path().display();
             Failure::unreachable(format!("no run has its state in {place}: start one with `meshctl dev --detach`"))
         };
-        if state.run()?.is_none() || !folder.is_dir() {
+        if state.running()?.is_none() || !folder.is_dir() {
             return Err(no_run());
         }
         if !self.no_build {
@@ -61,7 +61,7 @@ impl Add {
         write_whole(&request, &project.root)?;
         let answer = request.with_extension(ANSWER);
         while !answer.exists() {
-            state.run()?.ok_or_else(no_run)?;
+            state.running()?.ok_or_else(no_run)?;
             tokio::time::sleep(POLL_INTERVAL).await;
         }
         match json::read_json(&answer)? {
@@ -69,8 +69,8 @@ impl Add {
             Answer::Refused(reason) => return Err(Failure::usage(reason)),
             Answer::Failed(reason) => anyhow::bail!(reason),
         }
-        let mut record = state.run()?.ok_or_else(no_run)?;
-        record.mesh.services.retain(|name, _| project.service(name).is_ok());
+        let mut record = state.running()?.ok_or_else(no_run)?;
+        record.services.retain(|name, _| project.service(name).is_ok());
         format.print(&Table::new(record, state.logs(), &project))?;
         Ok(Outcome::Yes)
     }

@@ -9,7 +9,7 @@ use cli_base::outcome::{Failure, Outcome};
 use cli_base::output::{Format, say};
 use cli_base::signals::Signals;
 use client::state_dir::StateDir;
-use client::target::RunRecord;
+use client::target::DevRecord;
 use rustix::process::{Pid, Signal, kill_process};
 use testkit::{process, wait};
 use tokio::process::{Child, Command};
@@ -58,13 +58,13 @@ pub(super) async fn start(dev: &Dev, state: &StateDir, is_persistent: bool, form
 }
 
 /// Waits for the run's record. Returns `None` if the run exits first.
-async fn ready(child: &mut Child, state: &StateDir) -> anyhow::Result<Option<RunRecord>> {
+async fn ready(child: &mut Child, state: &StateDir) -> anyhow::Result<Option<DevRecord>> {
     let deadline = tokio::time::Instant::now() + READY_WITHIN;
     while tokio::time::Instant::now() < deadline {
         if child.try_wait()?.is_some() {
             return Ok(None);
         }
-        let record = state.run()?.filter(|record| child.id() == Some(record.mesh.pid));
+        let record = state.running()?.filter(|record| child.id() == Some(record.pid));
         if record.is_some() {
             return Ok(record);
         }

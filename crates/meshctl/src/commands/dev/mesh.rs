@@ -8,7 +8,7 @@ use anyhow::Context;
 use cli_base::output::say;
 use client::broker::Broker;
 use client::declarations::Submission;
-use client::target::{DevRecord, NatsRecord, Target};
+use client::target::{DevRecord, NatsRecord, ObserverRecord, Target};
 use futures_util::future::{join_all, try_join_all};
 use project::permissions::{self, OBSERVER, OPERATOR};
 use project::programs::{self, Launch};
@@ -174,7 +174,7 @@ impl DevMesh {
     }
 
     /// The contents of `dev.json`.
-    pub(crate) fn record(&self) -> DevRecord {
+    pub(crate) fn record(&self, observer: Option<ObserverRecord>) -> DevRecord {
         let mut services = BTreeMap::new();
         for replica in &self.replicas {
             services.entry(replica.service().to_owned()).or_insert_with(Vec::new).push(replica.record());
@@ -184,12 +184,12 @@ impl DevMesh {
             monitor_url: self.nats.monitor_url(),
             operator_creds: self.operator_creds.clone(),
         };
-        DevRecord { pid: std::process::id(), nats, services }
+        DevRecord { pid: std::process::id(), nats, services, observer }
     }
 
     /// The mesh's addresses and credentials.
     pub(crate) fn target(&self) -> Target {
-        Target::of_run(self.record(), "the mesh of this run")
+        Target::of_run(self.record(None), "the mesh of this run")
     }
 
     /// A service's programs and sidecars.

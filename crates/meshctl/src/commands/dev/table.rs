@@ -3,7 +3,7 @@
 use std::fmt;
 use std::path::PathBuf;
 
-use client::target::RunRecord;
+use client::target::DevRecord;
 use project::Project;
 use serde::Serialize;
 
@@ -11,7 +11,7 @@ use serde::Serialize;
 #[derive(Debug, Serialize)]
 #[serde(transparent)]
 pub(crate) struct Table {
-    record: RunRecord,
+    record: DevRecord,
     #[serde(skip)]
     logs: PathBuf,
     #[serde(skip)]
@@ -22,14 +22,14 @@ pub(crate) struct Table {
 }
 
 impl Table {
-    pub(super) fn new(record: RunRecord, logs: PathBuf, project: &Project) -> Self {
+    pub(super) fn new(record: DevRecord, logs: PathBuf, project: &Project) -> Self {
         let next = if project.demo.is_shop() {
             "place an order:    meshctl order --wait\nsee its timeline:  meshctl flows show ORDER_ID"
         } else {
             "watch the events:  meshctl flows tail\nlist the flows:    meshctl flows list"
         };
         let mut processes = Vec::new();
-        for (name, records) in &record.mesh.services {
+        for (name, records) in &record.services {
             // The record lists the programs, and then a sidecar for each or one relay for all.
             let (programs, label) = match project.service(name) {
                 Ok(service) if service.subscribers.is_some() => (records.len() / 2, format!("{name} sidecar")),
@@ -48,8 +48,7 @@ impl fmt::Display for Table {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let services = self.processes.iter().map(|(label, url)| (label.as_str(), url.clone()));
         let width = self.processes.iter().map(|(label, _)| label.len()).fold(13, usize::max);
-        let servers =
-            [("NATS", self.record.mesh.nats.url.clone()), ("NATS monitor", self.record.mesh.nats.monitor_url.clone())];
+        let servers = [("NATS", self.record.nats.url.clone()), ("NATS monitor", self.record.nats.monitor_url.clone())];
         let observer = self.record.observer.iter().map(|observer| ("observer", observer.http_url.clone()));
         for (name, url) in observer.chain(services).chain(servers) {
             writeln!(f, "{name:<width$} {url}")?;

@@ -23,7 +23,7 @@ struct Server<'a> {
 pub(super) fn check<'a>(replicas: impl IntoIterator<Item = (&'a str, &'a StatusReply)>) -> Vec<Check> {
     let mut servers: BTreeMap<u64, Server<'_>> = BTreeMap::new();
     for (service, reply) in replicas {
-        let Some(counts) = &reply.status.database_connections else { continue };
+        let Some(counts) = &reply.database_connections else { continue };
         let Some(started) = counts.get("server_started") else { continue };
         let count = |name: &str| counts.get(name).copied().unwrap_or_default();
         let server = servers.entry(*started).or_default();

@@ -232,7 +232,7 @@ async fn examine_service(
     probe: bool,
 ) -> Vec<Check> {
     let replicas = match answers {
-        Ok(answers) => checks::replicas(service, &Vec::from_iter(answers.iter().map(|it| it.status.readiness.clone()))),
+        Ok(answers) => checks::replicas(service, &Vec::from_iter(answers.iter().map(|it| it.readiness.clone()))),
         Err(error) => {
             let remedy = "use a meshctl of the same release";
             Check::failed(Finding::ServiceUnreadable, format!("service {service}"), error.to_string(), remedy)

@@ -16,10 +16,7 @@ pub(super) fn check(service: &str, replicas: &[StatusReply]) -> Vec<Check> {
 fn of_replica(service: &str, replica: &StatusReply) -> Option<Check> {
     let name = format!("library of {service}");
     let unknown = |why: &str| Check::skipped(Finding::LibraryUnknown, &name, format!("cannot tell its version: {why}"));
-    let Some(Versions { sidecar, library }) = &replica.versions else {
-        let is_sidecar = replica.status.readiness.checks.iter().any(|check| check.name == "program");
-        return is_sidecar.then(|| unknown("a sidecar before 0.4.0 does not report it"));
-    };
+    let Versions { sidecar, library } = replica.versions.as_ref()?;
     let version = match library {
         LibraryVersion::NoLibrary => return None,
         LibraryVersion::NoAnswer => return Some(unknown("the program has not answered its sidecar")),
@@ -52,8 +49,6 @@ mod tests {
         assert_eq!(states(&rollout), [State::Ok, State::Warning]);
         assert_eq!(states(&[with(json!("unreported"))]), [State::Warning]);
         assert_eq!(states(&[with(json!("no_answer"))]), [State::Skipped]);
-        let old_sidecar = json!({ "ready": true, "checks": [{ "name": "program", "ok": true }] });
-        assert_eq!(states(&[old_sidecar]), [State::Skipped]);
         let in_rust = json!({ "ready": true });
         assert_eq!(states(&[with(json!("no_library")), in_rust]), []);
     }

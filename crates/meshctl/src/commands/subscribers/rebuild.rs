@@ -5,13 +5,12 @@ use std::time::Duration;
 
 use ::control::Reply;
 use ::control::endpoint::Endpoint;
-use ::control::rebuild::{Gaps, Preview, PreviewWithGaps, Rebuild, ShowRequest, StartRequest, State};
+use ::control::rebuild::{Gaps, Preview, Rebuild, ShowRequest, StartRequest, State};
 use clap::Args;
 use cli_base::confirm::confirm;
 use cli_base::outcome::{Failure, Outcome};
 use cli_base::output::{Escaped, Format, Progress, say};
 use client::broker::Broker;
-use client::services;
 use tokio::time::{Instant, sleep};
 
 use super::named::{NO_REASON, Named};
@@ -47,32 +46,19 @@ pub(crate) struct Arguments {
     dry_run: bool,
 }
 
-/// The reply to `rebuild.preview`.
-#[derive(Debug, serde::Deserialize)]
-struct Plan {
-    #[serde(flatten)]
-    messages: PreviewWithGaps,
-    /// The subscribers that the rebuild feeds. An older release feeds the named one only, and lists none.
-    #[serde(default)]
-    subscribers: Vec<String>,
-}
-
-type Previewed = Received<Reply<Plan>>;
+type Previewed = Received<Reply<Preview>>;
 type Shown = Received<Reply<Rebuild>>;
 
 impl Arguments {
     pub(super) async fn run(self, broker: &Broker, format: Format) -> anyhow::Result<Outcome> {
-        // An older replica would go on handling events into the tables that are being filled.
-        services::require_of_all_replicas(broker, &self.named.service, Endpoint::RebuildStart.name()).await?;
         let preview: Previewed = self.named.ask(broker, Endpoint::RebuildPreview, self.request()).await?;
         if self.dry_run {
             format.print(&preview)?;
             return Ok(Outcome::Yes);
         }
         say(&preview);
-        let is_running =
-            preview.content.messages.preview.latest.as_ref().is_some_and(|latest| latest.state.is_running());
-        if (self.restart || !is_running) && !self.start(broker, &preview.content.messages).await? {
+        let is_running = preview.content.latest.as_ref().is_some_and(|latest| latest.state.is_running());
+        if (self.restart || !is_running) && !self.start(broker, &preview.content).await? {
             say("nothing was done");
             return Ok(Outcome::No);
         }
@@ -86,15 +72,14 @@ impl Arguments {
     }
 
     /// Returns false if the user declines.
-    async fn start(&self, broker: &Broker, previewed: &PreviewWithGaps) -> anyhow::Result<bool> {
-        let PreviewWithGaps { preview, gaps } = previewed;
+    async fn start(&self, broker: &Broker, preview: &Preview) -> anyhow::Result<bool> {
         let Named { service, subscriber, who } = self.named.clone();
         anyhow::ensure!(
             preview.lost == 0 || self.partial,
             "a rebuild would lose the effects of the missing events: pass --partial to accept that"
         );
         anyhow::ensure!(
-            gaps.map_or(0, Gaps::total) == 0 || self.force,
+            preview.gaps.total() == 0 || self.force,
             "a rebuild would lose the effects of the erased events: pass --force to accept that"
         );
         let what = format!("reset {service}/{subscriber} and rebuild it from {} messages", preview.messages);
@@ -138,8 +123,9 @@ impl Arguments {
 
 impl fmt::Display for Previewed {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Preview { event, messages, other_versions, lost, reaches_back_to, latest } = &self.content.messages.preview;
-        if let together @ [_, _, ..] = &self.content.subscribers[..] {
+        let Preview { event, messages, other_versions, lost, reaches_back_to, latest, gaps, subscribers } =
+            &self.content;
+        if let together @ [_, _, ..] = &subscribers[..] {
             writeln!(
                 f,
                 "these subscribers fill one read model, and are rebuilt together: {}",
@@ -158,16 +144,12 @@ impl fmt::Display for Previewed {
             write!(f, "\nthe stream no longer reaches back to its start: its first {lost} messages are gone")?;
             reaches_back_to.iter().try_for_each(|time| write!(f, ", and it begins at {time}"))?;
         }
-        match self.content.messages.gaps {
-            None => write!(f, "\nthe service's release cannot tell whether any were erased")?,
-            Some(Gaps { erased, unknown }) => {
-                if erased > 0 {
-                    write!(f, "\n{erased} more were erased: the rebuilt tables will lack them, also in their sums")?;
-                }
-                if unknown > 0 {
-                    write!(f, "\n{unknown} messages of unknown types were deleted, and may have been among them")?;
-                }
-            }
+        let Gaps { erased, unknown } = *gaps;
+        if erased > 0 {
+            write!(f, "\n{erased} more were erased: the rebuilt tables will lack them, also in their sums")?;
+        }
+        if unknown > 0 {
+            write!(f, "\n{unknown} messages of unknown types were deleted, and may have been among them")?;
         }
         let mut running = latest.iter().filter(|latest| latest.state.is_running());
         running
