@@ -190,7 +190,10 @@ fn an_erasure_waits_for_open_flows_and_silent_services_and_survives_an_interrupt
         let mut request = json!({
             "query": { "flows": [order], "events": events },
             "order": { "id": Uuid::nil(), "who": "kim", "reason": "", "force": false },
+            "step": { "record": { "stream_created": "2026-01-01T00:00:00.000Z", "types": {} } },
         });
+        shop.ask(Service::Payments, "erase", &request).await?;
+        request["step"] = json!({ "visit": { "from": Uuid::nil(), "also": [] } });
         loop {
             request["cursor"] = shop.ask(Service::Payments, "erase", &request).await?["page"]["next"].take();
             if request["cursor"].is_null() {

@@ -107,7 +107,7 @@ fn cloud_events(file: &str) -> Value {
 async fn a_plain_log_reports_missing_state_and_passes_with_load() {
     let (project, events) = (project::shop(), cloud_events(&flow("out_of_stock")));
     project.write("log.json", &format!("\u{feff}{events:#}").replace('\n', "\r\n"));
-    let printed = project.expect(1, "replay log.json").await.printed();
+    let printed = project.expect(4, "replay log.json").await.printed();
     assert!(printed.contains("cannot tell") && printed.contains("the table event_store, which payments"), "{printed}");
 
     let money = |minor| json!({ "minor": minor, "currency": "EUR", "scale": 2 });

@@ -32,7 +32,7 @@ impl Chaos {
             "--bin",
             "meshctl",
         ]))?;
-        if self.arguments.iter().any(|argument| argument == "mutations" || argument == "teeth") {
+        if self.arguments.iter().any(|argument| argument == "mutations") {
             mutations::build()?;
         }
         // Cargo puts `chaos` next to this executable.

@@ -171,8 +171,8 @@ impl SyncFiles {
         let schemas = schemas::published(&plan, project, &entries)?;
         needs::plan(&mut plan, project, services, &schemas, &mut entries)?;
         catalogue::plan(&mut plan, project, services, &entries, &schemas)?;
-        flows::plan(&mut plan, project, services, self.check)?;
-        roles::plan(&mut plan, project, services, &entries, self.check)?;
+        flows::plan(&mut plan, project, services)?;
+        roles::plan(&mut plan, project, services, &entries)?;
         if !self.is_partial {
             names::check_personal(&plan, project, services)?;
         }
@@ -183,7 +183,7 @@ impl SyncFiles {
         for (path, text) in types::modules(&plan, project, services)? {
             plan.set_text(path, text)?;
         }
-        notes.extend(helm::plan(&mut plan, project, services, &schemas, self.check)?);
+        notes.extend(helm::plan(&mut plan, project, services, &schemas)?);
         let leftovers = removal::leftovers(&plan, project)?;
         let report = Report { written: !self.check, changes: plan.changes(), leftovers };
         if report.written {

@@ -1,5 +1,7 @@
 //! The macros `#[derive(Event)]`, `#[subscriber]`, `#[call]`, `#[operation]` and `#[saga]`. The crates `contracts` and `mesh`
 //! re-export and document them.
+//!
+//! This crate is a part of `contracts` and `mesh`, and has no stable interface of its own.
 
 mod attributes;
 mod call;

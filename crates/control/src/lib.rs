@@ -1,5 +1,7 @@
 //! The control protocol: the requests, replies and reports between tools and running services, over NATS.
 //!
+//! This crate is a part of the runtime and `meshctl`, and has no stable interface of its own.
+//!
 //! Tools never read a service's database. They send JSON to an [`endpoint`], and get one [`Reply`]. Work that takes long is an
 //! [`operation`]: the service records it, any replica runs it, and the tool polls its progress.
 //!

@@ -1,5 +1,7 @@
 //! The wire format of events: metadata, headers, subjects and deterministic ids.
 //!
+//! This crate is a part of the runtime and `meshctl`, and has no stable interface of its own.
+//!
 //! An event's body is a plain JSON object. Its [`Metadata`] travels as CloudEvents attributes in NATS headers. The
 //! [`Subject`] repeats the type and the bucket of the key, so that routing and permissions never read a message. Live
 //! delivery, redrive, replay and tools all use the same [`decode`] and [`encode`].

@@ -1,5 +1,7 @@
 //! The state of a flow and why it has not finished, for `meshctl flows` and the observer.
 //!
+//! This crate is a part of `meshctl` and the observer, and has no stable interface of its own.
+//!
 //! [`Timeline::of`] derives a flow from its events, the [`Kinds`] and the time. A [`Survey`] says what to ask the
 //! services, and turns their replies into the [`Waits`] of each flow. Declared steps only add deadlines and name parts:
 //! a step opens once for each occurrence of its event, and [`Timeline::parts`] says which of those are open. Nothing

@@ -81,7 +81,6 @@ enum Verb {
     /// Print the digest of a service's sources, by which a replay knows the code that was deployed
     Digest(Digest),
     /// Deliver events to a service that is not in Rust, and publish the events that it commits
-    #[command(alias = "relay")]
     Sidecar(Relay),
     /// Inspect and retry events that are committed but not yet published
     #[command(subcommand)]
@@ -262,12 +261,6 @@ mod tests {
                 assert!(Cli::from_arg_matches(&parse(&line).unwrap()).unwrap().selection.has_address_flag(), "{line}");
             }
         }
-    }
-
-    #[test]
-    fn relay_is_a_hidden_name_of_sidecar() {
-        assert!(matches!(Cli::parse_from(["meshctl", "relay", "notes"]).verb, Verb::Sidecar(_)));
-        assert!(!help::grouped(Cli::command(), false).render_help().to_string().contains("relay"));
     }
 
     #[test]

@@ -1,6 +1,8 @@
 //! The rules for NATS configuration that services and `meshctl` share. A service checks its consumer and buckets by these rules
 //! when it starts, and `meshctl streams` checks a declaration by them before it changes anything.
 //!
+//! This crate is a part of the runtime and `meshctl`, and has no stable interface of its own.
+//!
 //! Configurations are JSON in the form of the JetStream API: durations are nanoseconds, and an absent field has its default.
 
 mod api;

@@ -1,5 +1,7 @@
 //! The observer: a web page, a JSON API and metrics that show every flow of a mesh and why it has not finished.
 //!
+//! This crate is a part of `meshctl`, and has no stable interface of its own.
+//!
 //! It knows a mesh by the declarations installed there. It reads the stream into a PostgreSQL database of its own, listens
 //! to heartbeats, and asks the services' control endpoints. States and causes come from the crate [`flows`], as those of
 //! `meshctl flows` do. It also serves its flows and their events to `meshctl` over NATS, unmasked, because only the operator's

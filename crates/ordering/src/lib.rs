@@ -1,6 +1,8 @@
 //! Keeps order per key across the replicas of a service, with one durable consumer. This crate only decides: it does no I/O and
 //! reads no clock, so `tests/simulation` can run it through thousands of schedules a second.
 //!
+//! This crate is a part of the runtime, and has no stable interface of its own.
+//!
 //! All replicas receive every delivery, and each keeps those of the buckets that it owns. Order rests on one rule: a replica
 //! starts an event only after each earlier event of its key has passed through its own lane, or is known to be settled.
 //!

@@ -49,7 +49,7 @@ impl Launch {
         let program = std::env::current_exe().context("cannot find this program's own file")?;
         let command = |subcommand: &str| CommandLine {
             program: program.clone(),
-            arguments: ["relay", &self.service.name, subcommand].map(str::to_owned).into(),
+            arguments: ["sidecar", &self.service.name, subcommand].map(str::to_owned).into(),
         };
         Ok(Some(Self { serve: command(subcommand), migrate: Some(command("migrate")), ..self.clone() }))
     }

@@ -148,7 +148,7 @@ impl Ending {
 }
 
 impl Header {
-    /// The entry of [`builds`](Self::builds) that `meshctl capture` writes. Files of release 0.3.0 and before lack it.
+    /// The entry of [`builds`](Self::builds) that `meshctl capture` writes.
     pub const BY_CAPTURE: &str = "meshctl capture";
     /// The entry of [`builds`](Self::builds) in a file whose results come from a sandbox.
     pub const BY_REPLAY: &str = "meshctl replay";

@@ -1,5 +1,7 @@
 //! No code: gives the build of one package the third-party features of the whole workspace.
 //!
+//! This crate is a part of the build, and has no stable interface of its own.
+//!
 //! Cargo enables the features that the selected packages ask for. So `cargo run --package meshctl` and
 //! `cargo test --workspace` would each compile their own sqlx, async-nats and hyper, because something far below those
 //! differs in one feature. A build that includes this crate shares them. Only builds for development do: the feature

@@ -1,6 +1,6 @@
 //! The sidecar of a service that is not written in Rust. It publishes the outbox, and posts events to the program's subscribers.
 //!
-//! It is the program `sidecar`, which starts at [`run`], and also `meshctl sidecar`, or by its older name `relay`, which starts at
+//! It is the program `sidecar`, which starts at [`run`], and also `meshctl sidecar`, which starts at
 //! [`run_if_asked`]. [`Relay`] supplies the help of both, and [`subscribers`] parses `subscribers.toml`.
 //!
 //! This crate is a part of `meshctl`, and has no stable interface of its own.
@@ -61,7 +61,7 @@ pub async fn run() -> ExitCode {
     run_service(relay).await
 }
 
-/// Runs `meshctl sidecar SERVICE` or `meshctl relay SERVICE` to completion, if that is the command line. It uses a service's exit codes.
+/// Runs `meshctl sidecar SERVICE` to completion, if that is the command line. It uses a service's exit codes.
 pub async fn run_if_asked() -> Option<ExitCode> {
     let arguments: Vec<OsString> = std::env::args_os().skip(1).collect();
     Some(run_service(split(after_subcommand(&arguments)?)?).await)
@@ -69,7 +69,7 @@ pub async fn run_if_asked() -> Option<ExitCode> {
 
 fn after_subcommand(arguments: &[OsString]) -> Option<&[OsString]> {
     let (subcommand, rest) = arguments.split_first()?;
-    (subcommand == "relay" || subcommand == "sidecar").then_some(rest)
+    (subcommand == "sidecar").then_some(rest)
 }
 
 /// Splits off the service's name, if it comes first. All that follows belongs to the service, even `--help`.

@@ -124,11 +124,11 @@ impl Webhook {
         Ok(Answer { status: status.as_u16(), body: body.map_err(|failure| self.of_library(status, failure)) })
     }
 
-    /// A library's 503 is an outage, so the delivery keeps its place in its key's order. A library of release 0.2.0, which reports
-    /// no health, answers so for some wrong queries too, and those must not pause other keys.
+    /// A library's 503 is an outage, so the delivery keeps its place in its key's order. A replay checks no health, and
+    /// waits out no outage.
     fn of_library(&self, status: StatusCode, failure: Failure) -> Failure {
         let is_unavailable = status == StatusCode::SERVICE_UNAVAILABLE && failure.requested_delay().is_some();
-        match is_unavailable && self.health.as_ref().is_some_and(|health| health.is_reported()) {
+        match is_unavailable && self.health.is_some() {
             true => Failure::Outage(anyhow!("{failure}")),
             false => failure,
         }

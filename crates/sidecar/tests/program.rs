@@ -20,7 +20,7 @@ fn printed(output: &Output) -> String {
 async fn the_command_of_the_chart_migrates_a_database() {
     let database = testkit::database("empty", |_| async { Ok::<_, Infallible>(()) }).await.unwrap();
     let url = database.url();
-    let output = sidecar("relay notes migrate").env("MESH_DATABASE_URL", url).output().await.unwrap();
+    let output = sidecar("sidecar notes migrate").env("MESH_DATABASE_URL", url).output().await.unwrap();
     assert!(output.status.success(), "{}", printed(&output));
 
     let mut connection = PgConnection::connect(url).await.unwrap();
@@ -33,11 +33,11 @@ async fn flags_before_the_name_are_the_programs_and_those_after_it_the_services(
     for (line, code, expected) in [
         ("--version", 0, concat!("sidecar ", env!("CARGO_PKG_VERSION"))),
         ("--help", 0, "MESH_SUBSCRIBERS_TOML"),
-        ("relay --help", 0, "MESH_SUBSCRIBERS_TOML"),
+        ("sidecar --help", 0, "MESH_SUBSCRIBERS_TOML"),
         ("notes --help", 0, "--database-url"),
         ("sidecar notes --help", 0, "--database-url"),
         ("", 2, "<SERVICE>"),
-        ("relay", 2, "<SERVICE>"),
+        ("sidecar", 2, "<SERVICE>"),
         ("--listen 127.0.0.1:0 notes", 2, "--listen"),
         ("Notes", 2, "\"Notes\" cannot name a service"),
     ] {

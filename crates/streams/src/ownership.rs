@@ -63,7 +63,7 @@ impl Ownership<'_> {
             catalogue.extend(files.catalogue()?.services);
         }
         for (name, config) in &mut declaration.consumers {
-            // Another owner may still apply with an earlier release, and that is no difference to refuse.
+            // Another owner's consumer stays as an earlier release has stored it, until that owner applies again.
             let of_other = live.consumers.get(name).filter(|_| !self.claims_asset(AssetKind::Consumer, name, live));
             let is_left = of_other.is_some_and(|living| DeclaredSubscriber::all(living).is_empty());
             if !of_other.is_some_and(subscribers::selects_versions) {

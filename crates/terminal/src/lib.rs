@@ -1,4 +1,6 @@
 //! Text for a terminal: escaping of untrusted text, tables and durations.
+//!
+//! This crate is a part of `meshctl`, and has no stable interface of its own.
 
 mod duration;
 mod escape;

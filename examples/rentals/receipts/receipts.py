@@ -1,7 +1,7 @@
 """Issues a receipt for every confirmed booking.
 
 The inbox claim, the receipt and the new event are one PostgreSQL transaction, and the message is acknowledged after it.
-`meshctl relay receipts` owns the schema `mesh` and publishes the outbox. After a lost database connection the process
+`meshctl sidecar receipts` owns the schema `mesh` and publishes the outbox. After a lost database connection the process
 exits, for its supervisor to restart it.
 """
 

@@ -25,7 +25,7 @@ that `--reuse-values` took from such a chart.
 
 {{/*
 The command of a sidecar, or with `relay.of`, of the migrator and relay of a service in another language. The images `sidecar` and `meshctl`
-both accept it, and it says `relay` because older images lack the name `sidecar`. Kubernetes appends each container's own arguments:
+both accept it. Kubernetes appends each container's own arguments:
 migrate, serve, relay or check.
 */}}
 {{- define "service.sidecarCommand" -}}
@@ -33,7 +33,7 @@ migrate, serve, relay or check.
 {{- if not $.Values.database.enabled }}
 {{- fail (printf "%s: %s.of needs the database of %s: set database.enabled" $.Chart.Name (ternary "sidecar" "relay" (empty $.Values.relay.of)) .) }}
 {{- end }}
-command: ["/app", "relay", {{ quote . }}]
+command: ["/app", "sidecar", {{ quote . }}]
 {{- end }}
 {{- end }}
 

@@ -25,7 +25,7 @@ fn meshctl_migrates_and_relays_for_a_service_in_another_language() {
     let rendering = service(&["relay.of=receipts"]);
     let pod = rendering.manifest.the("Deployment", "shop").pod();
     for (container, subcommand) in [(&pod["initContainers"][0], "migrate"), (&pod["containers"][0], "serve")] {
-        assert_eq!(container["command"], json!(["/app", "relay", "receipts"]));
+        assert_eq!(container["command"], json!(["/app", "sidecar", "receipts"]));
         assert_eq!(container["args"], json!([subcommand]));
     }
     assert!(service(&[]).manifest.the("Deployment", "shop").pod()["containers"][0]["command"].is_null());

@@ -29,7 +29,7 @@ fn program_and_sidecar_share_a_pod_and_only_the_sidecar_has_nats_credentials() {
     let pod = rendering.manifest.of("Deployment")[0].pod();
     for list in [&pod["initContainers"], &pod["containers"]] {
         assert_eq!([image(&list[0]), image(&list[1])], ["event-mesh/sidecar", "polyglot/members"]);
-        assert_eq!(list[0]["command"], json!(["/app", "relay", "members"]));
+        assert_eq!(list[0]["command"], json!(["/app", "sidecar", "members"]));
         assert_eq!(list[0]["securityContext"], list[1]["securityContext"]);
         assert!(!list[1].to_string().to_lowercase().contains("nats"), "{}", list[1]);
     }

@@ -28,7 +28,7 @@ export function offeredEvents<Db>(registry: Registry<Db>): AnyEvent[] {
   return newestEvents(registry).filter((event) => event.options.offered);
 }
 
-/** The table `roles` of the description. A service without any has none, so that earlier sidecars still read its file. */
+/** The table `roles` of the description. It is left out if it would be empty. */
 export function describeRoles<Db>(registry: Registry<Db>): object | undefined {
   const { service, publishers } = registry;
   const marked = (mark: "rests" | "afterEnd") =>

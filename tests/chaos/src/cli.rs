@@ -106,7 +106,6 @@ enum ChaosCommand {
         times: usize,
     },
     /// Mutation test: break each guarantee on purpose, and check that the suite catches it within thirty runs
-    #[command(alias = "teeth")]
     Mutations {
         /// Only the mutation with this name
         #[arg(long)]
@@ -315,7 +314,6 @@ mod tests {
         };
         assert_eq!(mutations(""), (false, false));
         assert_eq!(mutations("--only mutations"), (true, true));
-        assert_eq!(mutations("--only teeth"), (true, true), "the released name");
         assert_eq!(mutations("--only pairs --only mutations"), (true, false));
     }
 

@@ -48,7 +48,6 @@ pub(crate) enum Set {
     /// The sidecar of a program in TypeScript is killed or paused
     Sidecars,
     /// Mutation tests: builds that each break one guarantee must be caught; runs only on request
-    #[value(alias = "teeth")]
     Mutations,
 }
 

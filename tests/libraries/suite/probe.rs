@@ -87,7 +87,7 @@ impl Probe {
         let (nats, postgres) = project.start_servers("probe").await;
         let url = postgres.url_for("probe", "probe");
         project.expect(0, "streams apply").await;
-        project.expect(0, "relay probe migrate").await;
+        project.expect(0, "sidecar probe migrate").await;
 
         let program = Program::new(adapter, command[0]).args(&command[1..]).current_dir(folder);
         let program = env.iter().fold(program, |program, (name, value)| program.env(name, value));
@@ -115,7 +115,7 @@ impl Probe {
         let (program, tap) = (self.start_program_with(address, of_program).await, Tap::before(address).await);
         let sidecar = self
             .project
-            .program(&format!("relay probe --listen {}", sidecar_port.local_addr().unwrap()))
+            .program(&format!("sidecar probe --listen {}", sidecar_port.local_addr().unwrap()))
             .env("MESH_LOG", "warn")
             .env("MESH_DATABASE_URL", of_sidecar)
             .env("MESH_SUBSCRIBERS", "library/subscribers.toml")

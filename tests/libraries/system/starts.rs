@@ -25,16 +25,16 @@ async fn a_build_passes_only_with_its_tables_and_its_program_and_needs_no_consum
     let (nats, _postgres) = project.start_servers("bank").await;
     let with_program = project.clone().env("MESH_PROGRAM_URL", program().await);
 
-    let unmigrated = with_program.expect(3, "relay bank describe").await.err;
+    let unmigrated = with_program.expect(3, "sidecar bank describe").await.err;
     assert!(unmigrated.contains("migrate"), "{unmigrated}");
-    with_program.expect(0, "relay bank migrate").await;
-    assert!(with_program.expect(0, "relay bank describe").await.out.contains("this build can start"));
-    let alone = project.env("MESH_PROGRAM_URL", "http://127.0.0.1:1").expect(1, "relay bank describe").await.err;
+    with_program.expect(0, "sidecar bank migrate").await;
+    assert!(with_program.expect(0, "sidecar bank describe").await.out.contains("this build can start"));
+    let alone = project.env("MESH_PROGRAM_URL", "http://127.0.0.1:1").expect(1, "sidecar bank describe").await.err;
     assert!(alone.contains("has not started in 1s"), "{alone}");
 
     // The upgrade may be what brings NATS back.
     nats.term().await.unwrap();
-    assert!(with_program.expect(0, "relay bank describe").await.err.contains("the NATS key was not tried"));
+    assert!(with_program.expect(0, "sidecar bank describe").await.err.contains("the NATS key was not tried"));
 }
 
 #[tokio::test]

@@ -33,7 +33,7 @@ pub struct LibraryProject {
 impl LibraryProject {
     pub(super) async fn migrate(&self, service: Service, servers: &Servers, logs: &Logs) -> Result<()> {
         let log = logs.file(&format!("{service}-migrate"));
-        migration::run(&self.meshctl, &["relay", service.name()], &servers.environment(service)?, &log).await?;
+        migration::run(&self.meshctl, &["sidecar", service.name()], &servers.environment(service)?, &log).await?;
         snapshot::load(servers.postgres(service)?, service.name(), self.schema.to_owned()).await
     }
 

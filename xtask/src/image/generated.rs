@@ -133,7 +133,7 @@ impl Trial {
         let name = application.name;
         self.postgres.create_role_database(name, name).await?;
         let url = self.postgres.url_for(name, name);
-        tree::output(Command::new(&self.meshctl).args(["relay", "shop", "migrate"]).env("MESH_DATABASE_URL", &url))?;
+        tree::output(Command::new(&self.meshctl).args(["sidecar", "shop", "migrate"]).env("MESH_DATABASE_URL", &url))?;
         let database = format!("MESH_DATABASE_URL={url}");
         let migrating = ChildProcess::spawn(self.container(image)?.arg(&database).args(application.migrate))?;
         let status = migrating.wait_exit(TIMEOUT).await?;

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use anyhow::Context;
 use cli_base::outcome::Failure;
-use cli_base::output::say;
 use contracts::description::ServiceDescription;
 use project::programs::Launch;
 use project::{FILE, Program};
@@ -21,10 +20,6 @@ pub(super) async fn all(launches: &[Launch]) -> anyhow::Result<Vec<ServiceDescri
     for launch in launches.iter().filter(|launch| matches!(launch.service.program, Program::Cargo(_))) {
         let name = &launch.service.name;
         let answer = ask(launch).await.with_context(|| format!("`{name} describe` failed"))?;
-        if answer.get("database").is_none() {
-            say(format_args!("{name} is built on an older version of the mesh: its catalogue entry stays as it is"));
-            continue;
-        }
         let service: ServiceDescription =
             serde_json::from_value(answer).with_context(|| format!("cannot read what `{name} describe` printed"))?;
         if service.service != *name {

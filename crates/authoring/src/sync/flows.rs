@@ -17,12 +17,7 @@ const LOCK: &str = "flows.lock.json";
 
 type Lock = BTreeMap<String, Vec<String>>;
 
-pub(super) fn plan(
-    plan: &mut Plan,
-    project: &Project,
-    services: &[ServiceDescription],
-    is_check: bool,
-) -> anyhow::Result<()> {
+pub(super) fn plan(plan: &mut Plan, project: &Project, services: &[ServiceDescription]) -> anyhow::Result<()> {
     let mut flows: Vec<Flow> = Vec::new();
     for flow in services.iter().flat_map(|service| &service.flows) {
         anyhow::ensure!(
@@ -35,7 +30,7 @@ pub(super) fn plan(
             None => flows.push(flow.clone()),
         }
     }
-    let deleted = update_lock(plan, project, services, is_check)?;
+    let deleted = update_lock(plan, project, services)?;
     let path = project.contracts.join(FLOWS);
     let before: Vec<Flow> = plan.json(&path)?.unwrap_or_default();
     // A flow that was renamed in the code still has its entry event.
@@ -49,12 +44,7 @@ pub(super) fn plan(
 }
 
 /// Returns the flows that a service declared before, and none does now.
-fn update_lock(
-    plan: &mut Plan,
-    project: &Project,
-    services: &[ServiceDescription],
-    is_check: bool,
-) -> anyhow::Result<Vec<String>> {
+fn update_lock(plan: &mut Plan, project: &Project, services: &[ServiceDescription]) -> anyhow::Result<Vec<String>> {
     let path = project.contracts.join(LOCK);
     let written: Option<Lock> = plan.json(&path)?;
     let mut lock = written.clone().unwrap_or_default();
@@ -68,8 +58,7 @@ fn update_lock(
     });
     if lock.is_empty() {
         plan.remove(path);
-    } else if written.is_some() || !is_check {
-        // A project that an earlier release has synced lacks the file, and is not out of date for that.
+    } else {
         plan.set_json(path, &lock)?;
     }
     let before = written.into_iter().flat_map(Lock::into_values).flatten();

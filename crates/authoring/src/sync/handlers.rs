@@ -42,8 +42,7 @@ pub(super) fn plan(
     options: &SyncFiles,
 ) -> anyhow::Result<Vec<String>> {
     let path = project.contracts.join(LOCK);
-    let written: Option<Lock> = plan.json(&path)?;
-    let mut lock = written.clone().unwrap_or_default();
+    let mut lock: Lock = plan.json(&path)?.unwrap_or_default();
     // `--remove` takes a service out of the catalogue.
     let catalogue = plan.files_below(&project.contracts.join("catalogue"))?;
     lock.retain(|service, _| catalogue.contains(&entry_path(project, service)));
@@ -85,8 +84,7 @@ pub(super) fn plan(
     lock.retain(|_, handlers| !handlers.is_empty());
     if lock.is_empty() {
         plan.remove(path);
-    } else if !options.check || written.is_some_and(|written| without_actions(written) != without_actions(lock.clone()))
-    {
+    } else {
         plan.set_json(path, &lock)?;
     }
     Ok(notes)
@@ -100,17 +98,6 @@ fn refuse(refusals: &[String], is_local: bool) -> anyhow::Result<Option<String>>
     let refusals = refusals.join("\n");
     anyhow::ensure!(is_local, "nothing was written, because these edits are unsafe to deploy:\n{refusals}");
     Ok(Some(format!("warning: `meshctl sync` will refuse these edits, which are unsafe to deploy:\n{refusals}")))
-}
-
-/// The part of a lock that `--check` compares. A project that an earlier release has synced lacks the rest, or the whole file,
-/// and is not out of date for that.
-fn without_actions(mut lock: Lock) -> Lock {
-    for handlers in lock.values_mut() {
-        handlers.retain(|_, handler| !handler.is_cron());
-        handlers.values_mut().filter(|handler| handler.is_operation()).for_each(|handler| handler.publishes.clear());
-    }
-    lock.retain(|_, handlers| !handlers.is_empty());
-    lock
 }
 
 fn of_code(service: &ServiceDescription, schemas: &Schemas) -> anyhow::Result<Handlers> {

@@ -31,7 +31,6 @@ pub(super) fn plan(
     project: &Project,
     services: &[ServiceDescription],
     schemas: &Schemas,
-    is_check: bool,
 ) -> anyhow::Result<Vec<String>> {
     let contracts = plan.contracts(project)?;
     let mut notes = Vec::new();
@@ -47,13 +46,7 @@ pub(super) fn plan(
         let reminder = variable_names(project, name).as_deref().map(reminder).unwrap_or_default();
         let head = values(&project.name, service) + &reminder + &connections(project, name);
         let of_sidecar = sidecar(plan, project, name, schemas)?;
-        let declarations = provisioning(plan, project, service, services)?;
-        // Values that an earlier release has written lack the bundle, and may lack the sidecar's schemas. They still install.
-        let is_earlier = |sidecar: &str| written == Some(format!("{head}{sidecar}{declarations}"));
-        if is_check && (is_earlier(&of_sidecar) || is_earlier(&sidecar(plan, project, name, &Schemas::new())?)) {
-            continue;
-        }
-        let declarations = declarations + &bundle(&contracts, name)?;
+        let declarations = provisioning(plan, project, service, services)? + &bundle(&contracts, name)?;
         check_size(name, declarations.len().max(of_sidecar.len()))?;
         plan.set_text(path(project, name), head + &of_sidecar + &declarations)?;
     }

@@ -22,11 +22,9 @@ pub(super) fn plan(
     project: &Project,
     services: &[ServiceDescription],
     entries: &[ServiceEntry],
-    is_check: bool,
 ) -> anyhow::Result<()> {
     let path = project.contracts.join(ROLES);
-    let written = read(plan, &path)?;
-    let mut roles = written.clone().unwrap_or_default();
+    let mut roles = read(plan, &path)?.unwrap_or_default();
     for service in services {
         roles.retain(|name| Roles::owner(name) != service.service);
         roles.merge(service.roles.clone());
@@ -34,11 +32,6 @@ pub(super) fn plan(
     let graph = Graph::new(&Catalogue { services: entries.to_vec(), flows: Vec::new() });
     if let Some(Finding { subject, detail, .. }) = marks::check(&graph, &roles).iter().find(|it| it.is_error()) {
         return Err(Failure::usage(format!("{subject}: {detail}")));
-    }
-    // A project that an earlier release has synced has routes and lacks the file, and is not out of date for that.
-    let has_marks = roles.marks().iter().any(|(_, events)| !events.is_empty());
-    if is_check && written.is_none() && !has_marks {
-        return Ok(());
     }
     write(plan, &path, &roles)
 }

@@ -65,19 +65,14 @@ impl<E: Eraser> Erasures<E> {
         anyhow::ensure!(standing == Standing::Verified, standing.refusal());
         let mut search = Search::within(&call.request, call.scope())?;
         let next = match &call.step {
-            Some(Step::Record(messages)) => self.record(&call.request, Some(messages)).await.map(|()| None)?,
-            step => {
-                if step.is_none() && call.request.cursor.is_none() {
-                    self.record(&call.request, None).await?;
-                }
-                self.store.page(&mut search).await?
-            }
+            Step::Record(messages) => self.record(&call.request, messages).await.map(|()| None)?,
+            Step::Visit(_) => self.store.page(&mut search).await?,
         };
         Ok(Answer::Page { found: search.found, sightings: search.sightings.into(), next })
     }
 
     /// Records the request's order, if it has one.
-    async fn record(&self, request: &Request, messages: Option<&Messages>) -> anyhow::Result<()> {
+    async fn record(&self, request: &Request, messages: &Messages) -> anyhow::Result<()> {
         let Some(order) = &request.order else { return Ok(()) };
         self.store.record(order, &request.query.events, messages).await?;
         tracing::info!(erasure = %order.id, who = order.who, reason = order.reason, "an erasure was requested");

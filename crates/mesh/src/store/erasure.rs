@@ -12,7 +12,7 @@ pub(crate) trait Eraser: Send + Sync + 'static {
         &self,
         order: &Order,
         events: &BTreeSet<Uuid>,
-        messages: Option<&Messages>,
+        messages: &Messages,
     ) -> impl Future<Output = anyhow::Result<()>> + Send;
 
     /// Marks the deliveries of these events as done, so that a process that has one in memory does not handle it.

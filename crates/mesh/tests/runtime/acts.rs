@@ -76,7 +76,11 @@ async fn an_offered_event_is_published_once_as_if_by_the_service_and_its_record_
     assert_eq!(world.count("select count(*) from mesh.dead_letter").await, 0);
 
     let order = json!({ "id": key(9), "who": "kim", "reason": "asked", "force": false });
-    operator.ask("erase", json!({ "query": { "flows": [key(1)], "events": [] }, "order": order })).await;
+    let record = json!({ "record": { "stream_created": "2026-01-01T00:00:00.000Z", "types": {} } });
+    for step in [record, json!({ "visit": { "from": uuid::Uuid::nil(), "also": [] } })] {
+        let call = json!({ "query": { "flows": [key(1)], "events": [] }, "order": order, "step": step });
+        operator.ask("erase", call).await;
+    }
     assert_eq!(world.count("select count(*) from mesh.outbox_sent").await, 0);
     assert!(operator.apply(7, stopping).await, "an erased act is still not repeated");
     for replica in replicas {

@@ -15,7 +15,6 @@ mod order;
 mod replies;
 mod retention;
 mod route;
-mod skipped;
 mod space;
 mod subscribers;
 

@@ -51,8 +51,7 @@ Exit codes:
   1  it differs
   2  the file or the command line cannot be used
   3  the sandbox did not start, or did not become idle
-  4  it cannot tell: no flow that differs is known to differ because of the code. A plain event
-     log, and a capture of release 0.3.0 or before, end with 1 then"
+  4  it cannot tell: no flow that differs is known to differ because of the code."
 );
 
 /// The arguments of `replay`.

@@ -1,7 +1,7 @@
 //! The requests of one erasure, each small enough for one NATS message.
 //!
-//! A call is a [`Request`] with the field `step`. A release without that field deletes whatever resembles the value. It refuses
-//! a request with an unknown field, so none of its replicas acts on a call.
+//! A call is a [`Request`] with the field `step`. A `meshctl` that sends none would erase whatever resembles the value, and is
+//! refused.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,14 +24,13 @@ const RECORDED_MAX: usize = 1_000;
 pub struct Call {
     /// The ids that this call is about, the order and the page.
     pub request: Request,
-    /// None from a `meshctl` that records and erases in one call.
-    pub step: Option<Step>,
+    /// The work to do.
+    pub step: Step,
 }
 
 /// The work that a call asks for.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum Step {
     /// Record the order, the query's events and these messages, and erase nothing yet.
     Record(Messages),
@@ -92,34 +91,25 @@ impl Call {
     /// Parses a call.
     ///
     /// # Errors
-    /// When it is malformed, or names a value without a step: its sender would select other people's flows in the stream.
+    /// When it is malformed, or has no step.
     pub fn read(body: &[u8]) -> serde_json::Result<Self> {
         let mut fields: Map<String, Value> = serde_json::from_slice(body)?;
-        let step = fields.remove(STEP).map(serde_json::from_value).transpose()?;
-        let request: Request = serde_json::from_value(fields.into())?;
-        if step.is_none() && request.query.value.is_some() {
+        let Some(step) = fields.remove(STEP) else {
             return Err(serde_json::Error::custom("this meshctl would also erase similar values: upgrade it"));
-        }
-        Ok(Self { request, step })
+        };
+        Ok(Self { request: serde_json::from_value(fields.into())?, step: serde_json::from_value(step)? })
     }
 
     /// The form in which it is sent.
     pub fn to_json(&self) -> Value {
         let mut call = json!(self.request);
-        if let Some(step) = &self.step {
-            call[STEP] = json!(step);
-        }
+        call[STEP] = json!(self.step);
         call
-    }
-
-    /// Whether an [`Answer::Error`] comes from a release that does not know calls.
-    pub fn is_unknown_to(error: &str) -> bool {
-        error.contains(&format!("unknown field `{STEP}`"))
     }
 
     /// The records to search.
     pub fn scope(&self) -> Scope {
-        if let Some(Step::Visit(scope)) = &self.step { scope.clone() } else { Scope::default() }
+        if let Step::Visit(scope) = &self.step { scope.clone() } else { Scope::default() }
     }
 }
 
@@ -148,7 +138,7 @@ impl Plan {
             let part = |ids: &BTreeSet<Uuid>| ids.range(from..).copied().take_while(|id| scope.covers(*id)).collect();
             let query =
                 Query { value: self.query.value.clone(), flows: part(&self.query.flows), events: part(&events) };
-            Call { request: Request { query, order: order.cloned(), cursor: None }, step: Some(Step::Visit(scope)) }
+            Call { request: Request { query, order: order.cloned(), cursor: None }, step: Step::Visit(scope) }
         };
         starts.zip(ends.chain([None])).map(call).collect()
     }
@@ -161,7 +151,7 @@ impl Plan {
             let query = Query { events: events.by_ref().take(RECORDED_MAX).collect(), ..Query::default() };
             let types = types.by_ref().take(RECORDED_MAX).collect();
             let step = Step::Record(Messages { stream_created: messages.stream_created, types });
-            Call { request: Request { query, order: Some(order.clone()), cursor: None }, step: Some(step) }
+            Call { request: Request { query, order: Some(order.clone()), cursor: None }, step }
         };
         (0..count).map(call).collect()
     }

@@ -226,14 +226,7 @@ fn the_calls_for_a_long_flow_fit_into_messages_and_select_each_record_once() {
 }
 
 #[test]
-fn a_release_that_erases_similar_values_neither_takes_a_call_nor_gets_an_answer() {
-    let plan = Plan { query: asking("ann@x.org").query, ..Plan::default() };
-    let call = plan.visits(Some(&order(true))).remove(0).to_json();
-    // Such a release reads a bare request, and sends one.
-    assert!(Call::is_unknown_to(&serde_json::from_value::<Request>(call).unwrap_err().to_string()));
-    let read = |query| Call::read(json!(Request { query, order: None, cursor: None }).to_string().as_bytes());
-    assert!(read(plan.query).unwrap_err().to_string().contains("upgrade it"));
-    assert!(read(Query { flows: [Uuid::max()].into(), ..Query::default() }).is_ok());
-    let page = Answer::Page { found: SearchResult::default(), sightings: Box::default(), next: None };
-    assert!(matches!(serde_json::from_value(json!(page)), Ok(Reply::Page { .. })));
+fn a_request_without_a_step_is_refused() {
+    let request = Request { query: asking("ann@x.org").query, order: None, cursor: None };
+    assert!(Call::read(json!(request).to_string().as_bytes()).unwrap_err().to_string().contains("upgrade it"));
 }

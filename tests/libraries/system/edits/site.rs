@@ -42,7 +42,7 @@ impl Site {
         };
         let (nats, postgres) = project.start_servers("ledger").await;
         let url = postgres.url_for("ledger", "ledger");
-        project.expect(0, "relay ledger migrate").await;
+        project.expect(0, "sidecar ledger migrate").await;
         let pool = PgPool::connect(&url).await.unwrap();
         execute(&pool, "create table done (work text, id int); create table orders (id serial)").await;
 
@@ -89,7 +89,7 @@ impl Site {
         let program = program.env("BUILD", build).env("MESH_LISTEN", address.to_string());
         let sidecar = self
             .project
-            .program("relay ledger --listen 127.0.0.1:0")
+            .program("sidecar ledger --listen 127.0.0.1:0")
             .env("MESH_SUBSCRIBERS_TOML", self.project.read("ledger.toml"))
             .env("MESH_PROGRAM_URL", format!("http://{address}"));
         let spawn = |program| Box::new(ChildProcess::spawn(program).unwrap());

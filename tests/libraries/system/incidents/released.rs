@@ -30,7 +30,7 @@ async fn rows_that_a_release_recorded_as_found_are_captured_and_replayed() {
         execute(&probe.pool, "drop owned by current_user").await;
         snapshot::load(&probe.postgres, "probe", probe.project.read(DUMP)).await.unwrap();
         snapshot::restore_store(&probe.nats, &archive).await.unwrap();
-        probe.project.expect(0, "relay probe migrate").await;
+        probe.project.expect(0, "sidecar probe migrate").await;
 
         let incident = start(probe).await;
         incident.capture("first second").await;

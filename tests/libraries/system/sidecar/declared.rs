@@ -112,7 +112,7 @@ async fn an_undeclared_event_or_a_wrong_body_stops_in_its_own_service() {
     let named = "event 1 of the reply: the schema of notes.note_taken.v1 refuses this body: body.key";
     until(&world.pool, &format!("select count(*) from mesh.dead_letter where strpos(detail, '{named}') > 0"), 1).await;
 
-    world.project.expect(0, "relay notes migrate").await;
+    world.project.expect(0, "sidecar notes migrate").await;
     assert_refusal(&world, "publish('notes.of_the_next_build.v1', 'k', '{}')", "").await;
     let _next = world.sidecar();
     until(&world.pool, "select paused_until is null from mesh.declaration", true).await;

@@ -2,7 +2,6 @@
 
 use async_nats::jetstream::consumer::PullConsumer;
 use axum::extract::{Path, State};
-use futures_util::StreamExt;
 use rig::{PATIENCE, execute, until};
 use serde_json::Value;
 use sqlx::PgPool;
@@ -65,7 +64,7 @@ impl Rollout {
     }
 
     fn start(&self, build: &str) -> ChildProcess {
-        let sidecar = self.world.project.program("relay notes --listen 127.0.0.1:0");
+        let sidecar = self.world.project.program("sidecar notes --listen 127.0.0.1:0");
         let sidecar = sidecar.env("MESH_SUBSCRIBERS", format!("apps/notes/{build}.toml"));
         ChildProcess::spawn(sidecar.env("MESH_PROGRAM_URL", &self.program_url)).unwrap()
     }
@@ -117,7 +116,7 @@ async fn added_subscribers_get_every_event_through_a_rollback_until_they_are_ret
     let absent = "subscriber notes/file-note: it is declared, and no running replica has it; 6 deliveries wait";
     let doctor = rollout.printed("doctor", absent).await;
     assert!(doctor.contains("`meshctl subscribers retire notes file-note`"), "{doctor}");
-    assert!(doctor.contains("consumer notes: as declared") && !doctor.contains("skipped events"), "{doctor}");
+    assert!(doctor.contains("consumer notes: as declared"), "{doctor}");
     rollout.printed("subscribers list notes", "6       declared, but no replica has it").await;
 
     let retired = project.expect(0, "subscribers retire notes file-note --yes --because unused").await.out;
@@ -133,34 +132,4 @@ async fn added_subscribers_get_every_event_through_a_rollback_until_they_are_ret
     assert_eq!(config.filter_subjects, ["evt.notes.note_requested.*.*"]);
     let is_declared = |name: &str| config.metadata.contains_key(&format!("mesh.subscriber.{name}"));
     assert_eq!(["take-note", "count-request", "file-note"].map(is_declared), [true, true, false]);
-}
-
-#[tokio::test]
-async fn doctor_names_the_events_that_an_older_release_skipped_and_the_rewind_that_delivers_them() {
-    let rollout = Rollout::new().await;
-    rollout.apply("new").await;
-    // The test acknowledges without a record, as an older release does for a subscriber that it lacks.
-    let relay = ChildProcess::spawn(rollout.world.project.program("relay notes --listen 127.0.0.1:0")).unwrap();
-    rollout.publish(1).await;
-    let mut messages = rollout.consumer().await.batch().max_messages(KEYS).expires(PATIENCE).messages().await.unwrap();
-    for _ in 0..KEYS {
-        messages.next().await.unwrap().unwrap().double_ack().await.unwrap();
-    }
-    let doctor = rollout.printed("doctor", "service notes: 1 of 1 replicas are ready").await;
-    assert!(!doctor.contains("subscriber") && !doctor.contains("skipped events"), "it consumes for itself: {doctor}");
-    drop(relay);
-
-    let _new = rollout.start("new");
-    let skipped = "FAILED   skipped events of notes/count-request: 6 events notes.note_requested were acknowledged without it, \
-                   after it was declared: from stream sequence 1 ";
-    let doctor = rollout.printed("doctor", skipped).await;
-    assert!(
-        doctor.contains("warning  skipped events of notes/take-note") && !doctor.contains("notes/file-note"),
-        "{doctor}"
-    );
-    let remedy = doctor.split_once(skipped).unwrap().1.split('`').nth(1).unwrap();
-    rollout.world.project.expect(0, &format!("{} --yes", remedy.strip_prefix("meshctl ").unwrap())).await;
-    rollout.until_handled("1").await;
-    let doctor = rollout.printed("doctor", "acknowledged events of notes: 18 deliveries were compared").await;
-    assert!(!doctor.contains("skipped events"), "{doctor}");
 }

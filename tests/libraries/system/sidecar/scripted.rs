@@ -42,7 +42,7 @@ impl Scripted {
         let (nats, postgres) = project.start_servers("notes").await;
         let url = postgres.url_for("notes", "notes");
         project.expect(0, "streams apply").await;
-        project.expect(0, "relay notes migrate").await;
+        project.expect(0, "sidecar notes migrate").await;
         let pool = PgPool::connect(&url).await.unwrap();
         execute(&pool, "create table note (position serial, key text, n bigint, attempt bigint)").await;
         let socket = TcpSocket::new_v4().unwrap();
@@ -67,7 +67,7 @@ impl Scripted {
     pub(super) fn sidecar_at(&self, address: SocketAddr) -> ChildProcess {
         let sidecar = self
             .project
-            .program(&format!("relay notes --listen {address}"))
+            .program(&format!("sidecar notes --listen {address}"))
             .env("MESH_SUBSCRIBERS", "apps/notes/subscribers.toml")
             .env("MESH_WEBHOOK_SECRET", format!("whsec_{} {SECRET}", "A".repeat(32)))
             .env("MESH_PROGRAM_URL", format!("http://{}", self.address));

@@ -102,7 +102,7 @@ impl Supervisor {
         let program = match &self.handling.role {
             Role::Service => program.args([state.release, "serve"]),
             Role::Program { script, .. } => program.arg(script),
-            Role::Sidecar => program.args(["relay", state.release, "serve"]),
+            Role::Sidecar => program.args(["sidecar", state.release, "serve"]),
         };
         let program = match &self.handling.machine_clock {
             Some(clock) => clock.given_to(program),

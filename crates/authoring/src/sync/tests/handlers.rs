@@ -30,7 +30,7 @@ impl Travel {
     }
 
     /// Earlier releases wrote no lock of the handlers.
-    pub(super) fn by_an_earlier_release(self) -> Self {
+    fn by_an_earlier_release(self) -> Self {
         fs::remove_file(self.folder.path().join(LOCK)).unwrap();
         self
     }
@@ -40,7 +40,6 @@ impl Travel {
 fn a_local_sync_accepts_a_rename_and_hides_it_from_no_other() {
     for mut travel in [Travel::synced(), Travel::synced().by_an_earlier_release()] {
         let check = SyncFiles { check: true, ..SyncFiles::default() };
-        assert_eq!(travel.run(&check).unwrap(), [""; 0]);
         travel.booking()["name"] = json!("reserve");
         travel.run(&SyncFiles::local()).unwrap();
         assert_eq!(travel.json("contracts/catalogue/flights.json")["reactions"][0]["subscriber"], "reserve");

@@ -19,13 +19,10 @@ impl Travel {
 }
 
 #[test]
-fn a_project_of_an_earlier_release_is_out_of_date_for_a_mark_and_not_for_a_route() {
-    let mut travel = Travel::synced().by_an_earlier_release();
+fn a_new_mark_makes_the_roles_and_the_values_out_of_date() {
+    let mut travel = Travel::synced();
     assert_eq!(Declarations::of(&[travel.contracts()]).unwrap().roles, Roles::default());
-    travel.code[1]["roles"] = json!({ "routes": { "trips/request-trip": "POST /trips" } });
-    assert_eq!(travel.check(), [""; 0]);
-
-    travel.code[1]["roles"]["rests"] = json!(["trips.trip_requested"]);
+    travel.code[1]["roles"] = json!({ "rests": ["trips.trip_requested"] });
     assert_eq!(travel.check(), [FILE, "helm/values/trips.yaml"], "a mark changes neither a schema nor the catalogue");
 }
 

@@ -105,12 +105,6 @@ impl ProgramHealth {
         self.state().condition.as_ref()?.problem()
     }
 
-    /// Whether the program's library answers health checks.
-    #[must_use]
-    pub fn is_reported(&self) -> bool {
-        matches!(self.state().condition, Some(Condition::Works | Condition::Unable(_)))
-    }
-
     pub(crate) fn versions(&self) -> Option<Versions> {
         self.check.versions()
     }

@@ -31,7 +31,7 @@ impl KvEraser {
 }
 
 impl Eraser for KvEraser {
-    async fn record(&self, order: &Order, _: &BTreeSet<Uuid>, _: Option<&Messages>) -> anyhow::Result<()> {
+    async fn record(&self, order: &Order, _: &BTreeSet<Uuid>, _: &Messages) -> anyhow::Result<()> {
         // The key has two tokens, so no dead-letter pattern matches it.
         match self.inbox.letters().bucket().create(&format!("erasure.{}", order.id), order, Lifetime::OfBucket).await {
             Ok(_) | Err(KvError::Conflict { .. }) => Ok(()),

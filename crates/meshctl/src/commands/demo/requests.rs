@@ -93,7 +93,7 @@ pub(super) async fn send_all(project: &Project, mesh: &DevMesh) -> anyhow::Resul
         let flow_id = if let Some(event) = events::of_step(project, request, previous)? {
             say(format_args!("publishing an event: {}", request.title));
             let flow = report.flow_with_key(&event.checked_key()?);
-            Some(publish(mesh.record(), event, flow.map(Into::into)).await?.flow_id)
+            Some(publish(mesh.record(None), event, flow.map(Into::into)).await?.flow_id)
         } else {
             say(format_args!("sending a request: {}", request.title));
             driver.request(request, continued).await.with_context(|| format!("the request `{}`", request.title))?

@@ -158,7 +158,7 @@ async fn examine_services(broker: &Broker, declaration: &Declaration, has_jetstr
         let probe = probe && endpoints.contains(Endpoint::RouteProbe.name()) && route::is_there(declaration, name);
         let of_subscribers = async {
             match has_jetstream && endpoints.contains(Endpoint::Status.name()) {
-                true => subscribers::check(broker, name, endpoints.contains(Endpoint::Outbox.name())).await,
+                true => subscribers::check(broker, name).await,
                 false => Vec::new(),
             }
         };

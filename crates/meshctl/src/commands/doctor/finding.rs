@@ -96,10 +96,6 @@ pub(super) enum Finding {
     SubscriberAbsent,
     /// A rollout has declared a subscriber that no ready replica has, so its keys wait.
     RolloutStalled,
-    /// The acknowledged events cannot be compared with the service's records.
-    SkippedEventsUnknown,
-    /// Events were acknowledged without being delivered to a declared subscriber.
-    EventsSkipped,
     /// A new read model lacks events that the stream no longer had, or too many cron runs were missed to make up all.
     WorkOmitted,
     /// A service's dead letters cannot be listed.

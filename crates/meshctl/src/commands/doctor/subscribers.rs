@@ -11,13 +11,13 @@ use client::replicas::Replicas;
 use client::{STREAM, dead_letters};
 use nats_rules::{DeclaredSubscriber, awaited_since};
 
-use super::{Check, Finding, skipped};
+use super::{Check, Finding};
 
 /// How long the keys of a new subscriber may wait for its first replica. The alert `MeshRolloutStalled` allows as much.
 const ROLLOUT_MAX: Duration = Duration::from_secs(40);
 
 /// Has nothing to say of a service without a consumer, or of one whose program consumes without the runtime.
-pub(super) async fn check(broker: &Broker, service: &str, has_database: bool) -> Vec<Check> {
+pub(super) async fn check(broker: &Broker, service: &str) -> Vec<Check> {
     let Ok(info) = broker.consumer_info(STREAM, service).await else { return Vec::new() };
     let name = format!("subscribers of {service}");
     let replicas = match Replicas::of(broker, service).await {
@@ -34,9 +34,6 @@ pub(super) async fn check(broker: &Broker, service: &str, has_database: bool) ->
             None => {}
         }
     }
-    // A replica without a database may report only the deliveries of its own subscribers.
-    let can_explain = |subscriber: &str| has_database || replicas.having(subscriber) == replicas.consuming();
-    found.extend(skipped::check(broker, &info, can_explain).await);
     found
 }
 

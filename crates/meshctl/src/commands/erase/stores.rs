@@ -158,8 +158,7 @@ impl<'a> Stores<'a> {
 }
 
 fn refusal(why: String) -> RequestError {
-    const OLDER: &str = "a replica runs an older release, which would also erase similar values";
-    RequestError::Api { code: 500, description: if Call::is_unknown_to(&why) { OLDER.to_owned() } else { why } }
+    RequestError::Api { code: 500, description: why }
 }
 
 /// Fails with the names of the missing services, and with `result`, the state in which that leaves the erasure.

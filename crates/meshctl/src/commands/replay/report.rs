@@ -4,7 +4,7 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 
 use cli_base::output::{Escaped, Format};
-use replay::{Capture, FlowReport, Header};
+use replay::{Capture, FlowReport};
 use sandbox::contracts::Findings;
 use sandbox::servers::RunningSandbox;
 use sandbox::source::Source;
@@ -57,9 +57,6 @@ pub(super) struct FileReport {
     /// Whether `flows` has all, or only those that the text can show.
     #[serde(skip)]
     keeps_all: bool,
-    /// Whether it is a log, or from a release whose scripts know only the exit codes 0 and 1 for a finished replay.
-    #[serde(skip)]
-    is_older: bool,
 }
 
 /// One run of a file.
@@ -108,7 +105,7 @@ impl Report {
 
     /// Whether the replay has failed only in flows of which it cannot tell.
     pub(super) fn cannot_tell(&self) -> bool {
-        let is_excused = |file: &FileReport| file.passed || (file.summary.is_undecided() && !file.is_older);
+        let is_excused = |file: &FileReport| file.passed || file.summary.is_undecided();
         !self.passed && self.files.iter().all(is_excused) && self.rows.iter().all(|rows| rows.differences.is_empty())
     }
 
@@ -127,15 +124,7 @@ impl Report {
 impl FileReport {
     pub(super) fn new(source: &Source, format: Format) -> Self {
         let gaps = source.header.iter().flat_map(|header| &header.gaps).map(ToString::to_string).collect();
-        let is_older = source.header.as_ref().is_none_or(|header| !header.builds.contains_key(Header::BY_CAPTURE));
-        Self {
-            file: source.path.clone(),
-            passed: true,
-            gaps,
-            is_older,
-            keeps_all: format == Format::Json,
-            ..Self::default()
-        }
+        Self { file: source.path.clone(), passed: true, gaps, keeps_all: format == Format::Json, ..Self::default() }
     }
 
     pub(super) fn add_part(&mut self, part: &Capture) {

@@ -35,15 +35,14 @@ const IN_BLOCKS: &str = "t.ctid >= $1::text::tid and t.ctid < $2::text::tid";
 pub(crate) struct SqlEraser(pub(crate) PgPool);
 
 impl Eraser for SqlEraser {
-    async fn record(&self, order: &Order, events: &BTreeSet<Uuid>, messages: Option<&Messages>) -> anyhow::Result<()> {
-        let types = messages.into_iter().flat_map(|messages| &messages.types);
-        let (sequences, types): (Vec<i64>, Vec<String>) = types.map(|(at, it)| (at.cast_signed(), it.clone())).unzip();
+    async fn record(&self, order: &Order, events: &BTreeSet<Uuid>, messages: &Messages) -> anyhow::Result<()> {
+        let (sequences, types): (Vec<i64>, Vec<String>) = messages.types.iter().map(|(at, it)| (at.cast_signed(), it.clone())).unzip();
         let insert = sqlx::query!(
             "with events as (insert into mesh.erased_event (event_id) select unnest($5::uuid[]) on conflict do nothing),
                   messages as (insert into mesh.erased_message (stream_created, stream_sequence, event_type)
                                select $8::timestamptz, * from unnest($9::bigint[], $10::text[]) on conflict do nothing)
              insert into mesh.erasure (erasure_id, requested_by, reason, forced, stream_head)
-             values ($1, $2, $3, $4, int8range($6, greatest($6, $7::bigint))) on conflict do nothing", order.id, order.who, order.reason, order.force, &Vec::from_iter(events.iter().copied()), order.head.start.cast_signed(), order.head.end.cast_signed(), messages.map(|messages| messages.stream_created.as_offset()), &sequences, &types,
+             values ($1, $2, $3, $4, int8range($6, greatest($6, $7::bigint))) on conflict do nothing", order.id, order.who, order.reason, order.force, &Vec::from_iter(events.iter().copied()), order.head.start.cast_signed(), order.head.end.cast_signed(), messages.stream_created.as_offset(), &sequences, &types,
         );
         insert.execute(&self.0).await?;
         Ok(())

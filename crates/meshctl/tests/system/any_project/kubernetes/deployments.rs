@@ -141,7 +141,6 @@ async fn the_values_of_an_earlier_release_install_unchecked() {
     let file = "store/helm/values/store.yaml";
     let values = fs::read_to_string(mesh.desk.path(file)).unwrap();
     mesh.write(file, values.split_once("  bundle: |").unwrap().0);
-    mesh.desk.expect(0, "sync --check --project store").await;
     let earlier = mesh.revision("store", "");
     let log = mesh.hook(0, &earlier, "pre-install").await;
     assert!(log.contains(": installed") && log.contains("unchecked"), "{log}");
