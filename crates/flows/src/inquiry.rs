@@ -32,7 +32,8 @@ impl<'a> Delivery<'a> {
                 subscribers.entry(&reaction.on).or_default().push((&entry.service, reaction));
             }
         }
-        let outcome = |event: &'a TimelineEvent| Some((event.caused_by?, event.service.as_str(), event.publisher()));
+        let outcome =
+            |event: &'a TimelineEvent| Some((event.caused_by?, event.service.as_str(), event.publisher.as_str()));
         let outcomes: HashSet<(Uuid, &str, &str)> = timeline.events.iter().filter_map(outcome).collect();
         let mut found = Vec::new();
         for (at, event) in timeline.events.iter().enumerate() {

@@ -1,11 +1,13 @@
 //! A program on the libraries of a release runs beside today's sidecar, and then unchanged on today's libraries.
 //!
 //! `cargo xtask released data COMMIT` saves the release's libraries and probes in `tests/released-data`, through [`record`].
+//! Of the libraries before 0.5.0, only the files that their `sync` generated are kept.
 
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use project::nats::Declaration;
 use rig::{Project, checkout};
 use serde_json::json;
 
@@ -44,6 +46,20 @@ async fn a_released_python_program_runs_on_todays_sidecar_and_library() {
         released.remove("sagamesh.testing.SagaTest.retention");
         assert_eq!(&released - &today, BTreeSet::new(), "these names of {} are gone", archive.display());
         goes_on_after_a_restart(&probe, &mut replica).await;
+    }
+}
+
+#[tokio::test]
+async fn the_contracts_and_consumers_of_earlier_libraries_are_still_read() {
+    for archive in recorded("generated.tar.gz", async |_, _| {}).await {
+        let project = empty_project().await;
+        succeeds(&project, &project.root, &format!("tar -xzf '{}'", archive.display())).await;
+        for language in ["python", "typescript"] {
+            project.expect(0, &format!("contracts check --dir {language}/contracts")).await;
+            let mut declaration = Declaration::load(&checkout("nats")).unwrap();
+            declaration.add(&project.root.join(language).join("nats")).unwrap();
+            assert!(declaration.consumers.contains_key("probe"), "{}", archive.display());
+        }
     }
 }
 

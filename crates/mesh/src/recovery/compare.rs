@@ -32,15 +32,7 @@ impl Recovery {
         }
         let subscribers = self.subscribers().await?;
         let surveyor = self.surveyor(&subscribers);
-        let survey = match surveyor.survey(checkpoint, record.is_restart).await {
-            // Earlier releases did not grant this permission to a service that publishes nothing. Such a service must not stall
-            // forever.
-            Err(RecoveryError::Stream(refused @ StreamError::Refused(_))) if !record.is_recovering() => {
-                tracing::error!(%refused, "the database cannot be compared with the stream; a rollback would go unnoticed");
-                return Ok(record::verify(&self.pool, incarnation).await?);
-            }
-            survey => survey?,
-        };
+        let survey = surveyor.survey(checkpoint, record.is_restart).await?;
         if let Some(until) = survey.unchecked_until {
             self.mark_unchecked(incarnation, until).await?;
         }

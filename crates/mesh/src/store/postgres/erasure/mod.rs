@@ -36,7 +36,8 @@ pub(crate) struct SqlEraser(pub(crate) PgPool);
 
 impl Eraser for SqlEraser {
     async fn record(&self, order: &Order, events: &BTreeSet<Uuid>, messages: &Messages) -> anyhow::Result<()> {
-        let (sequences, types): (Vec<i64>, Vec<String>) = messages.types.iter().map(|(at, it)| (at.cast_signed(), it.clone())).unzip();
+        let (sequences, types): (Vec<i64>, Vec<String>) =
+            messages.types.iter().map(|(at, it)| (at.cast_signed(), it.clone())).unzip();
         let insert = sqlx::query!(
             "with events as (insert into mesh.erased_event (event_id) select unnest($5::uuid[]) on conflict do nothing),
                   messages as (insert into mesh.erased_message (stream_created, stream_sequence, event_type)
