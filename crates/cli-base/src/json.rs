@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use envelope::text;
 use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
 
+use crate::names;
 use crate::outcome::Failure;
-pub use crate::text::plain;
-use crate::{names, text};
 
 /// Reads and deserializes a JSON file.
 pub fn read_json<T: DeserializeOwned>(path: &Path) -> anyhow::Result<T> {
@@ -18,24 +18,15 @@ pub fn read_json<T: DeserializeOwned>(path: &Path) -> anyhow::Result<T> {
 
 /// Deserializes `bytes`. `path` names the file in errors.
 pub fn parse<T: DeserializeOwned>(bytes: &[u8], path: &Path) -> anyhow::Result<T> {
-    serde_json::from_slice(&plain(bytes)).map_err(|error| {
-        let unknown_key = || Some(format!("line {}: {}", error.line(), names::unknown_key(&error.to_string())?));
-        let problem = hidden_cause(bytes, &error).or_else(unknown_key).unwrap_or_else(|| error.to_string());
-        Failure::usage(format!("{}: {problem}", path.display()))
+    serde_json::from_str(&decode(bytes, path)?).map_err(|error| {
+        let unknown_key = names::unknown_key(&error.to_string()).map(|key| format!("line {}: {key}", error.line()));
+        Failure::usage(format!("{}: {}", path.display(), unknown_key.unwrap_or_else(|| error.to_string())))
     })
 }
 
-/// The cause of a syntax error that an editor does not show: the file's encoding, or a lookalike character.
-fn hidden_cause(bytes: &[u8], error: &serde_json::Error) -> Option<String> {
-    match text::decode(bytes) {
-        Err(line) => Some(format!("line {line}: {}", text::NOT_UTF_8)),
-        Ok(_) if error.is_data() => None,
-        Ok(text) => {
-            // A string that is not closed is reported at column 0 of the next line.
-            let line = error.line().saturating_sub(usize::from(error.column() == 0));
-            text::lookalike(&text, line).map(|problem| format!("line {line}: {problem}"))
-        }
-    }
+/// The text of a file. A failure is a usage error that names the path and the line.
+pub fn decode(bytes: &[u8], path: &Path) -> anyhow::Result<String> {
+    text::decode(bytes).map_err(|error| Failure::usage(format!("{}:{}: {error}", path.display(), error.line)))
 }
 
 /// The line on which the value at a JSON Pointer begins, or else the nearest value around it that exists.
@@ -109,19 +100,9 @@ mod tests {
     }
 
     #[test]
-    fn a_lookalike_character_or_wrong_encoding_is_reported() {
-        let utf_16_without_mark: Vec<u8> = "{}".encode_utf16().flat_map(u16::to_le_bytes).collect();
-        for (bytes, expected) in [
-            ("{\n\u{a0} \"a\": 1}".as_bytes(), "line 2: column 1 has a no-break space (U+00A0)"),
-            ("{\n\"a\": \"b”\n}".as_bytes(), "line 2: column 8 has a curly quote (U+201D)"),
-            ("{\"a\": –1}".as_bytes(), "line 1: column 7 has a typographic dash (U+2013)"),
-            ("{\"a\": \"“b”\" \"c\": 1}".as_bytes(), "expected `,` or `}` at line 1"),
-            (b"{\n\"a\": \"Z\xfcrich\"}".as_slice(), "line 2: the text is not UTF-8"),
-            (utf_16_without_mark.as_slice(), "line 1: the text is not UTF-8"),
-        ] {
-            let error = parse::<Value>(bytes, Path::new("a.json")).unwrap_err().to_string();
-            assert!(error.starts_with(&format!("a.json: {expected}")), "{error}");
-        }
+    fn a_wrong_encoding_is_reported() {
+        let error = parse::<Value>(b"{\n\"a\": \"Z\xfcrich\"}", Path::new("a.json")).unwrap_err();
+        assert_eq!(error.to_string(), "a.json:2: the text is not UTF-8: save the file as UTF-8");
     }
 
     #[test]

@@ -12,5 +12,4 @@ pub mod outcome;
 pub mod output;
 pub mod runtime;
 pub mod signals;
-pub mod text;
 pub mod toml_file;

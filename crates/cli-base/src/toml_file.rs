@@ -3,9 +3,10 @@
 use std::fmt;
 use std::ops::Range;
 
+use envelope::text;
 use serde::de::DeserializeOwned;
 
-use crate::{names, text};
+use crate::names;
 
 /// An error in a TOML file, with its line number.
 #[derive(Debug, PartialEq, Eq)]
@@ -28,14 +29,13 @@ pub fn parse<F: DeserializeOwned, T>(
     bytes: &[u8],
     check: impl FnOnce(F, &str) -> Result<T, Located>,
 ) -> Result<T, Mistake> {
-    let text = text::decode(bytes).map_err(|line| Mistake { line, problem: text::NOT_UTF_8.to_owned() })?;
+    let text = text::decode(bytes).map_err(|error| Mistake { line: error.line, problem: error.to_string() })?;
     // TOML does not take a carriage return alone as the end of a line.
     let text = if text.contains('\n') { text } else { text.replace('\r', "\n") };
     let file = toml::from_str(&text).map_err(|error| (error.span().unwrap_or_default(), explained(error.message())));
     file.and_then(|file| check(file, &text)).map_err(|(span, problem)| {
         let line = 1 + text.bytes().take(span.start).filter(|byte| *byte == b'\n').count();
-        let lookalike = text::lookalike(&text, line).filter(|_| text.parse::<toml::Table>().is_err());
-        Mistake { line, problem: lookalike.unwrap_or(problem) }
+        Mistake { line, problem }
     })
 }
 

@@ -295,18 +295,13 @@ fn secured(mut options: ConnectOptions, flags: &NatsTls) -> anyhow::Result<Conne
     if flags.nats_cert.is_some() != flags.nats_key.is_some() {
         return Err(Failure::usage("--nats-cert and --nats-key go together"));
     }
-    for path in [&flags.nats_ca, &flags.nats_cert, &flags.nats_key].into_iter().flatten() {
-        std::fs::read(path).map_err(|error| Failure::usage(format!("cannot read {}: {error}", path.display())))?;
-    }
     let tls = flags.files();
+    tls.check().map_err(|error| Failure::usage(error.to_string()))?;
     if let Some(authorities) = tls.ca.clone() {
         options = options.add_root_certificates(authorities);
     }
     if let Some((certificate, key)) = tls.client.clone() {
         options = options.add_client_certificate(certificate, key);
-    }
-    if let Some(marked) = tls.for_marked_files() {
-        options = options.tls_client_config(marked);
     }
     // If TLS files are given, a typo in the address must not lead to a plaintext connection.
     Ok(options.require_tls(tls.is_wanted()))

@@ -81,12 +81,13 @@ impl Seeds<'_> {
 /// Writes a file atomically. The file and any new parent folders are accessible only to their owner.
 pub fn write_private(file: &Path, content: &[u8]) -> anyhow::Result<()> {
     let write = || -> std::io::Result<()> {
-        file.parent().map_or(Ok(()), |folder| DirBuilder::new().recursive(true).mode(0o700).create(folder))?;
-        let partial = file.with_file_name(".partial");
-        let mut out = File::options().write(true).create(true).truncate(true).mode(0o600).open(&partial)?;
+        let folder = file.parent().unwrap_or(Path::new(""));
+        DirBuilder::new().recursive(true).mode(0o700).create(folder)?;
+        let mut out = tempfile::NamedTempFile::new_in(folder)?;
         out.write_all(content)?;
-        out.sync_all()?;
-        std::fs::rename(partial, file)
+        out.as_file().sync_all()?;
+        out.persist(file)?;
+        Ok(())
     };
     write().with_context(|| format!("cannot write {}", file.display()))
 }

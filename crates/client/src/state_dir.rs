@@ -129,14 +129,8 @@ impl RunLock {
     /// # Errors
     /// When the file cannot be written.
     pub fn publish(&self, record: &DevRecord) -> anyhow::Result<()> {
-        let partial = self.record.with_extension("json.partial");
-        let write = || {
-            // It holds the passwords of the databases.
-            let mut file = File::options().write(true).create(true).truncate(true).mode(0o600).open(&partial)?;
-            writeln!(file, "{}", serde_json::to_string_pretty(record)?)?;
-            fs::rename(&partial, &self.record)
-        };
-        write().with_context(|| format!("cannot write {}", self.record.display()))
+        // It holds the passwords of the databases.
+        crate::seeds::write_private(&self.record, format!("{}\n", serde_json::to_string_pretty(record)?).as_bytes())
     }
 }
 

@@ -22,6 +22,7 @@ mod percent;
 pub mod profile;
 mod subject;
 #[doc(hidden)]
+#[cfg(feature = "text-files")]
 pub mod text;
 mod timestamp;
 

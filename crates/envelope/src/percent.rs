@@ -5,6 +5,11 @@
 
 use std::borrow::Cow;
 
+use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_encode};
+
+/// The ASCII characters for which [`is_plain`] is false.
+const ENCODED: &AsciiSet = &CONTROLS.add(b' ').add(b'%').add(b'"');
+
 /// Why a header value cannot be read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum DecodeValueError {
@@ -31,18 +36,7 @@ pub(crate) fn is_identity(value: &str) -> bool {
 
 /// Percent-encodes the UTF-8 bytes that need it, with upper-case digits.
 pub(crate) fn encode(value: &str) -> String {
-    let mut encoded = String::with_capacity(value.len());
-    for byte in value.bytes() {
-        if is_plain(byte) {
-            encoded.push(char::from(byte));
-        } else {
-            encoded.push('%');
-            for nibble in [byte >> 4, byte & 0x0f] {
-                encoded.push(char::from(b"0123456789ABCDEF"[usize::from(nibble)]));
-            }
-        }
-    }
-    encoded
+    utf8_percent_encode(value, ENCODED).to_string()
 }
 
 /// Undoes double-quoting, then percent-encoding, exactly once each. A value that needs no decoding, as nearly all do, is
@@ -52,28 +46,13 @@ pub(crate) fn decode(raw: &str) -> Result<Cow<'_, str>, DecodeValueError> {
     if text.bytes().all(|byte| is_plain(byte) || byte == b' ' || byte == b'"') {
         return Ok(text);
     }
-    let bytes = text.as_bytes();
-    let mut decoded = Vec::with_capacity(bytes.len());
-    let mut at = 0;
-    while at < bytes.len() {
-        if bytes[at] == b'%' {
-            decoded.push(escape(bytes.get(at + 1..at + 3)).ok_or(DecodeValueError::Escape)?);
-            at += 3;
-        } else {
-            decoded.push(bytes[at]);
-            at += 1;
-        }
+    // The library leaves a bad escape as it is.
+    let begins_with_digits = |rest: &str| rest.bytes().take(2).filter(u8::is_ascii_hexdigit).count() == 2;
+    if !text.split('%').skip(1).all(begins_with_digits) {
+        return Err(DecodeValueError::Escape);
     }
-    let value = String::from_utf8(decoded).map_err(|_| DecodeValueError::Utf8)?;
+    let value = percent_decode_str(&text).decode_utf8().map_err(|_| DecodeValueError::Utf8)?.into_owned();
     if value.chars().any(char::is_control) { Err(DecodeValueError::Control) } else { Ok(value.into()) }
-}
-
-fn escape(digits: Option<&[u8]>) -> Option<u8> {
-    let digit = |byte: u8| char::from(byte).to_digit(16).and_then(|value| u8::try_from(value).ok());
-    match digits {
-        Some([high, low]) => Some(digit(*high)? << 4 | digit(*low)?),
-        _ => None,
-    }
 }
 
 /// The content of an RFC 7230 quoted string, or the text itself when it is not quoted.

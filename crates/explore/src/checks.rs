@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use cli_base::json::entries;
 use cli_base::outcome::Failure;
-use cli_base::text;
+use envelope::text;
 use flows::TimelineEvent;
 use flows::graph::{Graph, Reactions};
 use project::Project;
@@ -299,7 +299,7 @@ impl Query {
             }
             let bytes = std::fs::read(path).map_err(|error| Failure::usage(format!("cannot read {file}: {error}")))?;
             let sql = text::decode(&bytes)
-                .map_err(|line| Failure::usage(format!("{file}: line {line}: {}", text::NOT_UTF_8)))?;
+                .map_err(|error| Failure::usage(format!("{file}: line {}: {error}", error.line)))?;
             // PostgreSQL would take all of such a file for its first comment.
             let sql = if sql.contains('\n') { sql } else { sql.replace('\r', "\n") };
             if !has_statement(&sql) {

@@ -2,7 +2,6 @@
 
 /// The user JWT of a `.creds` document, and the seed of either form. `None` for any other text.
 pub fn jwt_and_seed(text: &str) -> Option<(Option<&str>, &str)> {
-    let text = text.trim_start_matches('\u{feff}');
     let jwt = section(text, "NATS USER JWT");
     let seed = match jwt {
         Some(_) => section(text, "USER NKEY SEED")?,
@@ -26,7 +25,7 @@ mod tests {
         let creds = "-----BEGIN NATS USER JWT-----\neyJ0.a.b\n------END NATS USER JWT------\n\nkeep it secret\n\n\
                      -----BEGIN USER NKEY SEED-----\nSUAX\n------END USER NKEY SEED------\n";
         assert_eq!(jwt_and_seed(creds), Some((Some("eyJ0.a.b"), "SUAX")));
-        for bare in ["SUAX\n", "\u{feff}SUAX\r\n"] {
+        for bare in ["SUAX\n", "SUAX\r\n"] {
             assert_eq!(jwt_and_seed(bare), Some((None, "SUAX")));
         }
     }

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use replay::builds::DIGEST_LENGTH;
 use sha2::{Digest, Sha256};
+use walkdir::{DirEntry, WalkDir};
 
 use crate::{Program, Service};
 
@@ -20,21 +21,14 @@ const OTHER_MANIFESTS: [&str; 4] = ["Cargo.toml", "go.sum", "package-lock.json",
 
 /// The files below a folder in a fixed order, without hidden ones, installed packages, and the `excluded` files and folders.
 pub fn files_in(folder: &Path, excluded: &[PathBuf]) -> Vec<PathBuf> {
-    let mut files = Vec::new();
+    let is_own = |entry: &DirEntry| {
+        let (path, name) = (entry.path(), entry.file_name().to_string_lossy());
+        let is_installed = entry.file_type().is_dir() && (SKIPPED.contains(&&*name) || path.join("pyvenv.cfg").exists());
+        !name.starts_with('.') && !is_installed && !excluded.iter().any(|it| it == path)
+    };
+    let entries = WalkDir::new(folder).min_depth(1).sort_by_file_name().into_iter().filter_entry(is_own);
     // A file may vanish while an editor saves it.
-    for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
-        let (path, name) = (entry.path(), entry.file_name().to_string_lossy().into_owned());
-        if name.starts_with('.') || excluded.contains(&path) {
-            continue;
-        }
-        if !entry.file_type().is_ok_and(|kind| kind.is_dir()) {
-            files.push(path);
-        } else if !SKIPPED.contains(&name.as_str()) && !path.join("pyvenv.cfg").exists() {
-            files.extend(files_in(&path, excluded));
-        }
-    }
-    files.sort();
-    files
+    entries.flatten().filter(|entry| !entry.file_type().is_dir()).map(DirEntry::into_path).collect()
 }
 
 /// Whether a file is a source of a program in Python or TypeScript.
@@ -50,7 +44,7 @@ fn is_among(file: &Path, extensions: &[&str], names: &[&str]) -> bool {
 /// The digest of these parts, in this order.
 pub fn of_parts(parts: impl IntoIterator<Item = impl AsRef<[u8]>>) -> String {
     let hash = parts.into_iter().fold(Sha256::new(), |hash, part| hash.chain_update(Sha256::digest(part)));
-    hash.finalize().iter().take(DIGEST_LENGTH / 2).map(|byte| format!("{byte:02x}")).collect()
+    hex::encode(&hash.finalize()[..DIGEST_LENGTH / 2])
 }
 
 impl Service {

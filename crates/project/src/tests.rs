@@ -90,27 +90,7 @@ fn only_a_listed_service_can_be_left_out() {
 }
 
 #[test]
-fn a_lookalike_character_is_reported_wherever_it_breaks_the_syntax() {
-    for letter in ['\u{a0}', '\u{2009}', '\u{200b}', '\u{2060}', '“', '’', '–', '＝', '`'] {
-        // TRAVEL is ASCII, and has neither comments nor escapes.
-        for at in 0..TRAVEL.len() {
-            let (before, after) = TRAVEL.split_at(at);
-            let is_in_string = before.matches('"').count() % 2 == 1;
-            let text = format!("{before}{letter}{after}");
-            let mistake =
-                file::parse(text.as_bytes(), Path::new("/")).err().map(|it| it.to_string()).unwrap_or_default();
-            let (line, column) = (before.split('\n').count(), before.rsplit('\n').next().unwrap().len() + 1);
-            let is_named = mistake.starts_with(&format!("{line}: column {column} has"))
-                && mistake.contains(&format!("U+{:04X}", u32::from(letter)));
-            assert_eq!(is_named, !is_in_string, "{text}\n{mistake}");
-        }
-    }
-}
-
-#[test]
-fn a_curly_closing_quote_and_a_wrong_encoding_are_reported() {
-    let curly = load(&TRAVEL.replace("\"travel\"", "\"travel”")).1.unwrap_err().to_string();
-    assert!(curly.ends_with("mesh.toml:2: column 15 has a curly quote (U+201D): replace it with \""), "{curly}");
+fn a_wrong_encoding_is_reported() {
     let latin_1 = load(b"[project]\n# Z\xfcrich\n").1.unwrap_err().to_string();
     assert!(latin_1.ends_with("mesh.toml:2: the text is not UTF-8: save the file as UTF-8"), "{latin_1}");
 }

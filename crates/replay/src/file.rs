@@ -7,7 +7,7 @@ mod read;
 mod text;
 mod write;
 
-pub use read::{Parts, read, read_from};
+pub use read::{Parts, read_from};
 pub use write::{Counts, write_end, write_flow, write_header};
 
 /// The one format that this build reads and writes.

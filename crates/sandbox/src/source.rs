@@ -42,13 +42,14 @@ impl Source {
         }
         let named = |error| unusable(&self.path, &error);
         let file = File::open(&self.path).map_err(FileError::Io).map_err(named)?;
-        Ok(Box::new(Parts::new(BufReader::new(file), FLOWS_MAX).map_err(named)?.map(move |part| part.map_err(named))))
+        Ok(Box::new(Parts::new(envelope::text::reader(file), FLOWS_MAX).map_err(named)?.map(move |part| part.map_err(named))))
     }
 }
 
 /// Reads a whole file into memory. A failure is a usage error that names the path.
 pub fn read_whole(path: &Path) -> anyhow::Result<Capture> {
-    replay::file::read(path).map_err(|error| unusable(path, &error))
+    let file = File::open(path).map_err(|error| unusable(path, &FileError::Io(error)))?;
+    replay::file::read_from(envelope::text::reader(file)).map_err(|error| unusable(path, &error))
 }
 
 fn unusable(path: &Path, error: &FileError) -> anyhow::Error {

@@ -59,3 +59,22 @@ impl Home {
         }
     }
 }
+
+/// Copies a folder with all below it, and calls `finish` on each new file and folder.
+pub(crate) fn copy_folder(
+    from: &Path,
+    to: &Path,
+    finish: impl Fn(&Path) -> std::io::Result<()>,
+) -> std::io::Result<()> {
+    for entry in walkdir::WalkDir::new(from) {
+        let entry = entry?;
+        let copy = to.join(entry.path().strip_prefix(from).map_err(std::io::Error::other)?);
+        if entry.file_type().is_dir() {
+            std::fs::create_dir_all(&copy)?;
+        } else {
+            std::fs::copy(entry.path(), &copy)?;
+        }
+        finish(&copy)?;
+    }
+    Ok(())
+}

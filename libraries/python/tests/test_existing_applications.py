@@ -139,9 +139,9 @@ def test_each_new_connection_reads_the_password_file(
     others = "from pg_stat_activity where datname = current_database() and usename = user and pid <> pg_backend_pid()"
     with psycopg.connect(bed.url, autocommit=True) as owner:
         try:
-            for password, encoding in [("first&=%", "utf-8"), ("sécond", "utf-16")]:
+            for password in ["first&=%", "sécond"]:
                 owner.execute(f"alter role {role} password '{password}'")
-                file.write_text(f"{password}\r\n", encoding)
+                file.write_text(f"{password}\r\n", "utf-8")
                 owner.execute(f"select pg_terminate_backend(pid, 60000) {others}")
                 bed._wait(run(log_in(), is_async=database.is_async))
         finally:

@@ -52,7 +52,7 @@ export function address(text = process.env.MESH_LISTEN || "127.0.0.1:3000"): Add
 export async function migrate<Db>(registry: Registry<Db>): Promise<void> {
   const { schema } = registry.options;
   if (!schema) return;
-  const script = (await readFile(schema, "utf8")).replace(/^\uFEFF/, "");
+  const script = new TextDecoder().decode(await readFile(schema));
   const database = registry.database(process.env.MESH_MIGRATION_DATABASE_URL || undefined);
   // One statement, which every ORM can send. The lock is for replicas that start together.
   const block = `do $sagamesh_block$ begin

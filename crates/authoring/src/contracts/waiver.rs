@@ -51,7 +51,7 @@ pub(crate) fn apply(
 fn read(folders: &[ContractFiles]) -> anyhow::Result<Vec<Waiver>> {
     let mut waivers = Vec::new();
     for (name, bytes) in folders.iter().flat_map(|folder| folder.below("waivers")) {
-        let waiver = parse(name, &String::from_utf8_lossy(&json::plain(bytes))).ok_or_else(|| {
+        let waiver = parse(name, &String::from_utf8_lossy(&envelope::text::plain(bytes))).ok_or_else(|| {
             Failure::usage(format!("waivers/{name} must have the lines rule:, subject: and expires: yyyy-mm-dd"))
         })?;
         waivers.push(waiver);

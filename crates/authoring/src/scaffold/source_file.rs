@@ -1,15 +1,15 @@
 //! Finds the Rust file that constructs a service, and adds lines to Rust files.
 
-use std::fs;
 use std::io::{Seek, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use anyhow::Context;
+use cli_base::json;
 use cli_base::outcome::Failure;
-use cli_base::{json, text};
 use proc_macro2::{Group, TokenStream, TokenTree};
 use project::{Program, Project};
+use walkdir::{DirEntry, WalkDir};
 
 /// The text of a file, with its byte order mark if it has one.
 pub(super) fn read(path: &Path) -> anyhow::Result<String> {
@@ -18,8 +18,7 @@ pub(super) fn read(path: &Path) -> anyhow::Result<String> {
 
 /// Like [`read`], with the file's contents.
 pub(super) fn decoded(bytes: &[u8], path: &Path) -> anyhow::Result<String> {
-    let not_text = |line: usize| Failure::usage(format!("{}:{line}: {}", path.display(), text::NOT_UTF_8));
-    let text = text::decode(bytes).map_err(not_text)?;
+    let text = json::decode(bytes, path)?;
     Ok(if text.as_bytes() == bytes { text } else { format!("\u{feff}{text}") })
 }
 
@@ -54,19 +53,15 @@ pub(super) fn of_service(project: &Project, name: &str) -> anyhow::Result<PathBu
 }
 
 pub(super) fn crate_roots(folder: &Path) -> Vec<PathBuf> {
-    let mut found = Vec::new();
-    for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
-        let name = entry.file_name().to_string_lossy().into_owned();
+    let may_hold_source = |entry: &DirEntry| {
+        let name = entry.file_name().to_string_lossy();
         // A service may be called `target` too.
         let is_build_output = name == "target" && !entry.path().join("Cargo.toml").is_file();
-        if name == "main.rs" || name == "lib.rs" {
-            found.push(entry.path());
-        } else if entry.file_type().is_ok_and(|kind| kind.is_dir()) && !is_build_output && !name.starts_with('.') {
-            found.extend(crate_roots(&entry.path()));
-        }
-    }
-    found.sort();
-    found
+        !is_build_output && !name.starts_with('.')
+    };
+    let entries = WalkDir::new(folder).min_depth(1).sort_by_file_name().into_iter().filter_entry(may_hold_source);
+    let paths = entries.flatten().map(DirEntry::into_path);
+    paths.filter(|path| path.ends_with("main.rs") || path.ends_with("lib.rs")).collect()
 }
 
 /// The offset just after the call `Service::new("name", ...)`.

@@ -77,7 +77,7 @@ pub(super) fn is_generated(plan: &Plan, project: &Project, service: &str) -> any
 
 fn read(plan: &Plan, project: &Project, service: &str) -> anyhow::Result<Option<String>> {
     let bytes = plan.bytes(&path(project, service))?;
-    Ok(bytes.map(|bytes| String::from_utf8_lossy(&json::plain(&bytes)).replace("\r\n", "\n")))
+    Ok(bytes.map(|bytes| String::from_utf8_lossy(&envelope::text::plain(&bytes)).replace("\r\n", "\n")))
 }
 
 fn values(project: &str, service: &ServiceDescription) -> String {

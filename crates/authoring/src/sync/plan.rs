@@ -14,6 +14,7 @@ use project::nats::{Config, config};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
+use walkdir::WalkDir;
 use sidecar::subscribers::Subscribers;
 
 /// The mark in the first line of a generated text file.
@@ -87,9 +88,11 @@ impl Plan {
     pub(crate) fn files_below(&self, folder: &Path) -> anyhow::Result<BTreeSet<PathBuf>> {
         let mut found: BTreeSet<PathBuf> = self.files.keys().filter(|path| path.starts_with(folder)).cloned().collect();
         if folder.is_dir() {
-            for entry in fs::read_dir(folder).with_context(|| format!("cannot list {}", folder.display()))? {
-                let path = entry?.path();
-                found.extend(if path.is_dir() { self.files_below(&path)? } else { [path].into() });
+            for entry in WalkDir::new(folder).follow_links(true) {
+                let entry = entry.with_context(|| format!("cannot list {}", folder.display()))?;
+                if !entry.file_type().is_dir() {
+                    found.insert(entry.into_path());
+                }
             }
         }
         let is_json = |path: &PathBuf| path.extension().is_some_and(|extension| extension == "json");

@@ -75,7 +75,7 @@ impl Packed {
             // The lock file hashes a file's bytes, so only files that are not UTF-8 are converted.
             let text = |bytes: &[u8]| match str::from_utf8(bytes) {
                 Ok(text) => text.to_owned(),
-                Err(_) => String::from_utf8_lossy(&json::plain(bytes)).into_owned(),
+                Err(_) => String::from_utf8_lossy(&envelope::text::plain(bytes)).into_owned(),
             };
             let files = set.files.iter().map(|(name, bytes)| (name.clone(), text(bytes))).collect();
             Stored { name: set.name.clone(), title: set.title.clone(), files }

@@ -25,5 +25,5 @@ pub(crate) mod redaction;
 pub(crate) mod shared_cases;
 pub(crate) mod sharing;
 pub mod telemetry;
-pub(crate) mod text_file;
+pub(crate) mod secret_file;
 pub(crate) mod undeclared;

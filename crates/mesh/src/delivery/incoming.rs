@@ -174,6 +174,6 @@ fn content_id(raw: &RawMessage, stored_at: Timestamp) -> Uuid {
     let root = Uuid::from_u128(millis << 80);
     let nameless = EventType { domain: String::new(), name: String::new(), major: 0 };
     let hash = fingerprint(&nameless, &format!("{} {headers:?}", raw.subject), &raw.body);
-    let label: String = hash.iter().map(|byte| format!("{byte:02x}")).collect();
+    let label = hex::encode(hash);
     ids::derive_named(root, "undecodable", &label)
 }

@@ -10,7 +10,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_nats::ServerAddr;
-use async_nats::rustls::pki_types::{CertificateDer, ServerName};
+use async_nats::rustls::crypto::ring;
+use async_nats::rustls::pki_types::pem::PemObject;
+use async_nats::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
+use async_nats::rustls::{ClientConfig, RootCertStore};
 use der::asn1::{AnyRef, GeneralizedTime, UtcTime};
 use der::{Decode, Reader, SliceReader, Tag, Tagged};
 use futures_util::future::join_all;
@@ -21,7 +24,7 @@ use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};
 use tokio_rustls::TlsConnector;
 
-use super::{Broker, ROUND_TRIP_TIMEOUT, marked_tls, servers};
+use super::{Broker, ROUND_TRIP_TIMEOUT, servers};
 use crate::base::config::NatsTls;
 use crate::base::metrics;
 
@@ -88,7 +91,7 @@ impl NatsTls {
 
     /// The verified certificates that a server presents.
     async fn chain_of(&self, server: &ServerAddr) -> io::Result<Vec<Certificate>> {
-        let config = self.client_config().ok_or_else(|| io::Error::other("no TLS version is supported"))?;
+        let config = self.client_config().map_err(io::Error::other)?;
         let name = ServerName::try_from(server.host().to_owned()).map_err(io::Error::other)?;
         let mut socket = TcpStream::connect((server.host(), server.port())).await?;
         BufReader::new((&mut socket).take(INFO_BYTES_MAX)).read_until(b'\n', &mut Vec::new()).await?;
@@ -99,6 +102,25 @@ impl NatsTls {
         let _ = secured.shutdown().await;
         Ok(chain)
     }
+
+    /// Trusts and presents the same certificates as the NATS client.
+    fn client_config(&self) -> anyhow::Result<ClientConfig> {
+        let mut roots = RootCertStore::empty();
+        roots.add_parsable_certificates(match &self.ca {
+            Some(file) => read_pem(file)?,
+            None => rustls_native_certs::load_native_certs().certs,
+        });
+        let builder = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
+            .with_safe_default_protocol_versions()?
+            .with_root_certificates(roots);
+        let Some((certificate, key)) = &self.client else { return Ok(builder.with_no_client_auth()) };
+        Ok(builder.with_client_auth_cert(read_pem(certificate)?, PrivateKeyDer::from_pem_file(key)?)?)
+    }
+}
+
+fn read_pem(file: &Path) -> io::Result<Vec<CertificateDer<'static>>> {
+    let all = CertificateDer::pem_file_iter(file).and_then(Iterator::collect);
+    all.map_err(|error| io::Error::other(format!("{}: {error}", file.display())))
 }
 
 /// The fields of an X.509 certificate that are needed here.
@@ -110,8 +132,7 @@ struct Certificate {
 
 impl Certificate {
     fn read_all(file: &Path) -> io::Result<Vec<Self>> {
-        let all: Vec<CertificateDer<'_>> = marked_tls::read(file).map_err(io::Error::other)?;
-        Ok(all.iter().filter_map(|certificate| Self::parse(certificate)).collect())
+        Ok(read_pem(file)?.iter().filter_map(|certificate| Self::parse(certificate)).collect())
     }
 
     /// Follows RFC 5280, section 4.1.

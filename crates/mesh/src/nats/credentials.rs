@@ -54,7 +54,7 @@ impl Credentials {
     /// # Errors
     /// See [`CredentialsError`].
     pub fn read(path: &Path) -> Result<Self, CredentialsError> {
-        let text = crate::base::text_file::read(path)
+        let text = crate::base::secret_file::read(path)
             .map_err(|source| CredentialsError::Read { path: path.to_owned(), source })?;
         if let Some((jwt, seed)) = nats_rules::jwt_and_seed(&text) {
             let key = KeyPair::from_seed(seed).map_err(|source| CredentialsError::Seed(path.to_owned(), source))?;
@@ -135,13 +135,15 @@ mod tests {
     }
 
     #[test]
-    fn each_form_is_read_as_windows_saves_it() {
-        let saved = |text: &str| read(&format!("\u{feff}{text}\r\n")).unwrap().answer(b"nonce").unwrap();
+    fn each_form_is_read_with_crlf_and_refused_with_a_byte_order_mark() {
+        let saved = |text: &str| read(&format!("{text}\r\n")).unwrap().answer(b"nonce").unwrap();
         let pair = KeyPair::new_user();
         assert_eq!(saved(&pair.seed().unwrap()).nkey, Some(pair.public_key()));
         let context = saved(r#"{"url": "nats://x", "token": "", "user": "ann", "password": "p\"w"}"#);
         assert_eq!((context.username.as_deref(), context.password.as_deref()), (Some("ann"), Some("p\"w")));
         assert_eq!(saved(r#"{"token": "t"}"#).token.as_deref(), Some("t"));
+        let marked = read(&format!("\u{feff}{}", pair.seed().unwrap())).err().unwrap();
+        assert!(format!("{:#}", anyhow::Error::from(marked)).ends_with("save it as UTF-8 without a byte order mark"));
     }
 
     #[test]

@@ -9,7 +9,6 @@ mod certificates;
 pub(crate) mod credentials;
 mod events;
 mod fit;
-mod marked_tls;
 pub(crate) mod method;
 pub(crate) mod replies;
 pub(crate) mod stream;
@@ -73,9 +72,6 @@ impl BrokerOptions {
         }
         if let Some((certificate, key)) = &self.tls.client {
             options = options.add_client_certificate(certificate.clone(), key.clone());
-        }
-        if let Some(marked) = self.tls.for_marked_files() {
-            options = options.tls_client_config(marked);
         }
         // If TLS files are configured, a typo in the URL must not result in a plaintext connection.
         Ok(options.require_tls(self.tls.is_wanted()))

@@ -113,13 +113,13 @@ async fn a_service_that_may_not_ask_about_the_stream_is_alive_and_refused_once()
 }
 
 #[tokio::test]
-async fn credentials_and_certificates_work_as_windows_saves_them() {
+async fn credentials_and_certificates_work_with_crlf_and_are_read_at_each_connect() {
     let operator = Operator::generate();
     let nats = Nats::start(operator.of(NatsOptions::new().mutual_tls()).unwrap()).await.unwrap();
-    let (files, directory) = (nats.tls_files().unwrap(), testkit::scratch::dir("marked").unwrap());
+    let (files, directory) = (nats.tls_files().unwrap(), testkit::scratch::dir("crlf").unwrap());
     let saved = |name: &str, text: &str| {
         let path = directory.path().join(name);
-        std::fs::write(&path, format!("\u{feff}{}", text.replace('\n', "\r\n"))).unwrap();
+        std::fs::write(&path, text.replace('\n', "\r\n")).unwrap();
         path
     };
     let copy = |name, path: &PathBuf| saved(name, &std::fs::read_to_string(path).unwrap());

@@ -136,7 +136,8 @@ async fn mutual_tls_admits_only_a_client_with_a_certificate() {
     };
     let [nats_ca, nats_cert, nats_key] =
         [&files.authority, &files.certificate, &files.key].map(|path| saved_on_windows(path));
-    connect(NatsTls { nats_ca, nats_cert, nats_key }).await.unwrap();
+    let marked = connect(NatsTls { nats_ca, nats_cert, nats_key }).await.unwrap_err().to_string();
+    assert!(marked.ends_with("save it as UTF-8 without a byte order mark"), "{marked}");
     let half = connect(NatsTls { nats_key: None, ..whole }).await.unwrap_err().to_string();
     assert_eq!(half, "--nats-cert and --nats-key go together");
 }

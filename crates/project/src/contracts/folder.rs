@@ -110,7 +110,7 @@ impl ContractFolder {
     }
 
     fn take(&mut self, files: &ContractFiles, name: &str, bytes: &[u8]) -> anyhow::Result<()> {
-        let body = json::plain(bytes).into_owned();
+        let body = envelope::text::plain(bytes);
         // Adding a byte order mark or changing line endings does not count as editing a released file.
         let windows = hash(clean(bytes).replace('\n', "\r\n").as_bytes());
         let as_released = self.locked.get(name).filter(|locked| **locked == hash(bytes) || **locked == windows);
@@ -188,12 +188,12 @@ fn number(text: &str, before: &str, after: &str) -> Option<u16> {
 
 /// A file's text without a byte order mark and with Unix line endings, which is the form that gets locked.
 pub fn clean(bytes: &[u8]) -> String {
-    String::from_utf8_lossy(&json::plain(bytes)).replace("\r\n", "\n")
+    String::from_utf8_lossy(&envelope::text::plain(bytes)).replace("\r\n", "\n")
 }
 
 /// A file's hash, as recorded in the lock file.
 pub fn hash(bytes: &[u8]) -> String {
-    Sha256::digest(bytes).iter().map(|byte| format!("{byte:02x}")).collect()
+    hex::encode(Sha256::digest(bytes))
 }
 
 fn needs(files: &ContractFiles, catalogue: &Catalogue) -> anyhow::Result<Vec<(String, String, Value)>> {

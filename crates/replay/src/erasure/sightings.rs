@@ -94,7 +94,7 @@ impl Sightings {
 }
 
 fn id_of(text: &str) -> String {
-    Sha256::digest(text)[..6].iter().map(|byte| format!("{byte:02x}")).collect()
+    hex::encode(&Sha256::digest(text)[..6])
 }
 
 fn shortened(text: &str) -> String {

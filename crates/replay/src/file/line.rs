@@ -178,22 +178,8 @@ pub(super) fn parse<T: de::DeserializeOwned>(line: &[u8], number: usize) -> Resu
     if !line.trim_ascii_start().starts_with(b"{") {
         return Err(at(number, "it is not JSON, or not an object"));
     }
-    // A line that ends in the middle of a number is a syntax error to serde.
-    let stops_early = |error: &serde_json::Error| {
-        let last = line.split(|byte| *byte == b'\n').zip(1..).last();
-        let is_at_end = last.is_some_and(|(text, count)| error.line() == count && error.column() >= text.len());
-        error.is_eof() || (is_at_end && !line.ends_with(b"}"))
-    };
     serde_json::from_slice(line).map_err(|error| {
         // An indented object has several lines.
-        let within = number + error.line().saturating_sub(1);
-        match error.classify() {
-            _ if line.windows(3).any(|bytes| bytes == b"}\r{") => {
-                at(number, "its lines end with CR alone: save it with LF or CRLF")
-            }
-            _ if stops_early(&error) => at(number, "it is cut short in the middle of its JSON"),
-            serde_json::error::Category::Data => at(within, without_position(&error)),
-            _ => at(within, format!("it is not JSON: {} in column {}", without_position(&error), error.column())),
-        }
+        at(number + error.line().saturating_sub(1), without_position(&error))
     })
 }

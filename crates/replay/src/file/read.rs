@@ -1,9 +1,7 @@
 //! Reads the lines of a capture file.
 
 use std::collections::HashSet;
-use std::fs::File;
-use std::io::{BufRead, BufReader};
-use std::path::Path;
+use std::io::BufRead;
 
 use serde::Deserialize;
 use uuid::Uuid;
@@ -14,25 +12,17 @@ use super::text::Records;
 use super::{Counts, FORMAT, FileError, at, log};
 use crate::{Capture, Header, StoredEvent};
 
-/// Reads a capture or a plain event log.
+/// Reads a capture or a plain event log in UTF-8. `envelope::text::reader` decodes a file for it.
 ///
 /// # Errors
-/// When the file is unreadable or invalid. The error names the line, if there is one.
-pub fn read(path: &Path) -> Result<Capture, FileError> {
-    read_from(BufReader::new(File::open(path).map_err(FileError::Io)?))
-}
-
-/// The same from any reader.
-///
-/// # Errors
-/// As [`read`].
+/// When the input is unreadable or invalid. The error names the line, if there is one.
 pub fn read_from(input: impl BufRead) -> Result<Capture, FileError> {
     Parts::new(input, usize::MAX)?.next().unwrap_or(Err(FileError::Empty))
 }
 
 /// Reads a capture some flows at a time, so that a large one need not be in memory. A plain event log is one part.
 ///
-/// The lines of each flow have to stand together, as they are written. An error may therefore come from a file that [`read`] accepts.
+/// The lines of each flow have to stand together, as they are written. An error may therefore come from a file that [`read_from`] accepts.
 pub struct Parts<'a> {
     lines: Records<'a>,
     flows_max: usize,
@@ -48,7 +38,7 @@ impl<'a> Parts<'a> {
     /// Reads the header. Each part will have up to `flows_max` flows.
     ///
     /// # Errors
-    /// As [`read`].
+    /// As [`read_from`].
     pub fn new(input: impl BufRead + 'a, flows_max: usize) -> Result<Self, FileError> {
         /// The fields that distinguish a capture from a log, and one format from another.
         #[derive(Deserialize)]

@@ -32,7 +32,7 @@ fn text(flow: &Flow) -> String {
 }
 
 fn parsed(text: impl AsRef<[u8]>) -> Result<Capture, String> {
-    read_from(text.as_ref()).map_err(|error| error.to_string())
+    read_from(envelope::text::reader(text.as_ref())).map_err(|error| error.to_string())
 }
 
 #[test]
@@ -40,7 +40,7 @@ fn a_capture_is_read_back_however_it_was_saved() {
     let text = text(&flow());
     let windows = format!("\u{feff}\r\n{}", text.replace('\n', "\r\n \r\n"));
     let utf16: Vec<u8> = windows.encode_utf16().flat_map(u16::to_le_bytes).collect();
-    for saved in [text.as_bytes(), text.trim_end().as_bytes(), windows.as_bytes(), &utf16] {
+    for saved in [text.as_bytes(), text.trim_end().as_bytes(), text.replace('\n', "\r").as_bytes(), windows.as_bytes(), &utf16] {
         assert_eq!(parsed(saved).unwrap().flows, [flow()]);
     }
     assert!(text.contains(r#""data":{"z":1.50, "a":"ü"}"#), "{text}");
@@ -104,7 +104,6 @@ fn each_mistake_is_named_with_its_line() {
         ("\"kind\":\"delivery\"", "\"kind\":\"letter\"", "line 4: unknown variant `letter`"),
         ("\"subscriber\"", "\"subscribr\"", "line 4: unknown field `subscribr`"),
         ("evt.seats.held", "evt.seats.lost", "line 5: subject \"evt.seats.lost"),
-        ("\n", "\r", "line 1: its lines end with CR alone"),
         ("\"events\":2", "\"events\":3", "line 6: `events` is 3, and the file has 2"),
     ];
     for (right, wrong, expected) in cases {
@@ -165,7 +164,7 @@ fn a_capture_is_read_when_it_was_indented_or_saved_as_an_array() {
         assert!(error.contains("cut short"), "{length}: {error}");
     }
     let error = parsed(text(&flow).replace("\"free\":3}}", "\"free\":3")).unwrap_err();
-    assert_eq!(error, "line 2: it is cut short in the middle of its JSON");
+    assert!(error.starts_with("line 3: it is not JSON") && error.ends_with("that begins on line 2"), "{error}");
 }
 
 #[test]

@@ -1,13 +1,13 @@
-//! The JSON objects of a file as editors, shells and `jq` save it: one to a line, indented, or in an array; with a byte order
-//! mark, CRLF, empty lines, or in UTF-16.
+//! The JSON objects of a file as editors and `jq` save it: one to a line, indented, or in an array.
 
-use std::io::{BufRead, Cursor, Read};
+use std::io::{BufRead, Read};
 
+use serde::Deserialize;
 use serde_json::value::RawValue;
 
 use super::{FileError, LINE_BYTES_MAX, at, without_position};
 
-/// The largest file that has to be held in memory whole: an array of events, or UTF-16.
+/// The largest file that has to be held in memory whole: an array of events.
 const WHOLE_BYTES_MAX: u64 = 256 << 20;
 
 /// Yields the text of each object. It stops buffering an object that exceeds the size limit.
@@ -22,12 +22,8 @@ pub(super) struct Records<'a> {
 
 impl<'a> Records<'a> {
     pub(super) fn new(input: impl BufRead + 'a) -> Result<Self, FileError> {
-        let mut records = Self { input: in_utf8(input)?, items: Vec::new().into_iter(), lines_read: 0, number: 0 };
-        while let Some(space) = records.peek()?.filter(u8::is_ascii_whitespace) {
-            records.lines_read += usize::from(space == b'\n');
-            records.input.consume(1);
-        }
-        if records.peek()? == Some(b'[') {
+        let mut records = Self { input: Box::new(input), items: Vec::new().into_iter(), lines_read: 0, number: 0 };
+        if records.skip_space()? == Some(b'[') {
             records.items = items(&whole(&mut records.input)?, records.lines_read + 1)?.into_iter();
         }
         Ok(records)
@@ -36,84 +32,66 @@ impl<'a> Records<'a> {
     pub(super) fn next(&mut self) -> Result<Option<Vec<u8>>, FileError> {
         let next = match self.items.next() {
             Some(item) => Some(item),
-            None => self.read_lines()?,
+            None => self.read_object()?,
         };
         let Some((number, record)) = next else { return Ok(None) };
         self.number = number;
         if record.len() > LINE_BYTES_MAX {
-            return Err(at(number, "it is longer than the limit of 1 MiB"));
+            return Err(too_long(number));
         }
         Ok(Some(record))
     }
 
-    /// The next line that is not empty, and further ones until its brackets are closed.
-    fn read_lines(&mut self) -> Result<Option<(usize, Vec<u8>)>, FileError> {
-        let mut record = loop {
-            match self.read_line()? {
-                None => return Ok(None),
-                Some(line) if line.len() <= LINE_BYTES_MAX && line.trim_ascii().is_empty() => {}
-                Some(line) => break line,
+    fn read_object(&mut self) -> Result<Option<(usize, Vec<u8>)>, FileError> {
+        let Some(first) = self.skip_space()? else { return Ok(None) };
+        let number = self.lines_read + 1;
+        if first != b'{' {
+            return Err(at(number, "it is not JSON, or not an object"));
+        }
+        // The parser reads nothing beyond an object's closing bracket.
+        let mut limited = (&mut self.input).take(LINE_BYTES_MAX as u64);
+        match Box::<RawValue>::deserialize(&mut serde_json::Deserializer::from_reader(&mut limited)) {
+            Ok(object) => {
+                self.lines_read += object.get().matches('\n').count();
+                Ok(Some((number, object.get().as_bytes().to_vec())))
             }
-        };
-        let (number, is_indented, mut depth) = (self.lines_read, record.trim_ascii() == b"{", opened(&record));
-        // In a file with one object to a line, a line that was cut short must not swallow the next.
-        while depth > 0 && record.len() <= LINE_BYTES_MAX && (is_indented || self.peek()? != Some(b'{')) {
-            let Some(line) = self.read_line()? else { break };
-            depth += opened(&line);
-            record.push(b'\n');
-            record.extend(line);
+            Err(error) if error.is_io() => Err(FileError::Io(error.into())),
+            Err(_) if limited.limit() == 0 => Err(too_long(number)),
+            // An input that ends in the middle of a number is a syntax error to serde.
+            Err(error) if error.is_eof() || self.skip_space()?.is_none() && is_in_number(&error) => {
+                Err(at(number, "it is cut short in the middle of its JSON"))
+            }
+            Err(error) => Err(not_json(&error, number)),
         }
-        if record.len() <= LINE_BYTES_MAX {
-            record.truncate(record.trim_ascii_end().len());
-        }
-        Ok(Some((number, record)))
     }
 
-    fn read_line(&mut self) -> Result<Option<Vec<u8>>, FileError> {
-        let mut line = Vec::new();
-        // Two more, for the end of the line.
-        let mut limited = (&mut self.input).take(LINE_BYTES_MAX as u64 + 2);
-        if limited.read_until(b'\n', &mut line).map_err(FileError::Io)? == 0 {
-            return Ok(None);
+    /// Returns the next byte that is no white space, and leaves it unread.
+    fn skip_space(&mut self) -> Result<Option<u8>, FileError> {
+        loop {
+            match self.input.fill_buf().map_err(FileError::Io)?.first().copied() {
+                Some(space) if space.is_ascii_whitespace() => self.lines_read += usize::from(space == b'\n'),
+                other => return Ok(other),
+            }
+            self.input.consume(1);
         }
-        self.lines_read += 1;
-        while line.pop_if(|byte| b"\r\n".contains(byte)).is_some() {}
-        Ok(Some(line))
-    }
-
-    fn peek(&mut self) -> Result<Option<u8>, FileError> {
-        Ok(self.input.fill_buf().map_err(FileError::Io)?.first().copied())
     }
 }
 
-fn in_utf8<'a>(mut input: impl BufRead + 'a) -> Result<Box<dyn BufRead + 'a>, FileError> {
-    let head = input.fill_buf().map_err(FileError::Io)?;
-    if !matches!(head, [0xff, 0xfe, ..] | [0xfe, 0xff, ..]) {
-        let mark = if head.starts_with(b"\xef\xbb\xbf") { 3 } else { 0 };
-        input.consume(mark);
-        return Ok(Box::new(input));
-    }
-    let bytes = whole(input)?;
-    // A file that ends within a character is read up to there.
-    let text = envelope::text::without_mark(bytes.as_chunks::<2>().0.as_flattened())
-        .ok_or_else(|| at(1, "it has a UTF-16 byte order mark, but is not valid UTF-16"))?;
-    Ok(Box::new(Cursor::new(text.into_owned())))
+fn is_in_number(error: &serde_json::Error) -> bool {
+    without_position(error) == "invalid number"
 }
 
-/// How many more brackets a line opens than it closes. No JSON string spans lines.
-fn opened(line: &[u8]) -> isize {
-    let (mut depth, mut in_string, mut escaped) = (0, false, false);
-    for byte in line {
-        match byte {
-            _ if escaped => escaped = false,
-            b'\\' => escaped = true,
-            b'"' => in_string = !in_string,
-            b'{' | b'[' if !in_string => depth += 1,
-            b'}' | b']' if !in_string => depth -= 1,
-            _ => {}
-        }
+fn too_long(number: usize) -> FileError {
+    at(number, "it is longer than the limit of 1 MiB")
+}
+
+/// A syntax error in the object that begins on the line `number`. If that line was cut short, the error is in the next one.
+fn not_json(error: &serde_json::Error, number: usize) -> FileError {
+    let problem = format!("it is not JSON: {} in column {}", without_position(error), error.column());
+    match error.line() {
+        0 | 1 => at(number, problem),
+        line => at(number + line - 1, format!("{problem}, in the object that begins on line {number}")),
     }
-    depth
 }
 
 /// The items of an array that begins on the line `number`, each with its first line.
@@ -136,7 +114,7 @@ fn items(text: &[u8], mut number: usize) -> Result<Vec<(usize, Vec<u8>)>, FileEr
 fn whole(input: impl Read) -> Result<Vec<u8>, FileError> {
     let mut bytes = Vec::new();
     if input.take(WHOLE_BYTES_MAX + 1).read_to_end(&mut bytes).map_err(FileError::Io)? as u64 > WHOLE_BYTES_MAX {
-        return Err(at(1, "an array or a UTF-16 file may have 256 MiB: save it as UTF-8, one event to a line"));
+        return Err(at(1, "an array may have 256 MiB: save it with one event to a line"));
     }
     Ok(bytes)
 }

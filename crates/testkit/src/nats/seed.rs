@@ -22,15 +22,13 @@ pub(super) fn seed(file: &Path, make: impl FnOnce() -> KeyPair) -> Result<KeyPai
 
 /// Writes the file atomically, so that a crash leaves no partial seed for the next server.
 pub(super) fn write_secret(file: &Path, text: &str) -> Result<()> {
-    let partial = file.with_extension("partial");
     let write = || {
-        if let Some(directory) = file.parent() {
-            fs::create_dir_all(directory)?;
-        }
-        let _ = fs::remove_file(&partial);
-        let mut out = fs::File::options().write(true).create_new(true).mode(0o600).open(&partial)?;
+        let directory = file.parent().unwrap_or(Path::new(""));
+        fs::create_dir_all(directory)?;
+        let mut out = tempfile::NamedTempFile::new_in(directory)?;
         out.write_all(text.as_bytes())?;
-        fs::rename(&partial, file)
+        out.persist(file)?;
+        Ok(())
     };
     write().map_err(Error::io(format!("write {}", file.display())))
 }

@@ -48,16 +48,6 @@ impl StoreCopy {
 }
 
 fn copy(from: &Path, to: &Path) -> Result<()> {
-    let attempt = || format!("copy {} to {}", from.display(), to.display());
-    fs::create_dir_all(to).map_err(Error::io(attempt()))?;
-    for entry in fs::read_dir(from).map_err(Error::io(attempt()))? {
-        let entry = entry.map_err(Error::io(attempt()))?;
-        let target = to.join(entry.file_name());
-        if entry.file_type().map_err(Error::io(attempt()))?.is_dir() {
-            copy(&entry.path(), &target)?;
-        } else {
-            fs::copy(entry.path(), &target).map_err(Error::io(attempt()))?;
-        }
-    }
-    Ok(())
+    crate::scratch::copy_folder(from, to, |_| Ok(()))
+        .map_err(Error::io(format!("copy {} to {}", from.display(), to.display())))
 }

@@ -95,19 +95,7 @@ fn template(programs: &PostgresPrograms, account: Option<&Account>) -> Result<Pa
 
 /// Copies a data directory, giving every file to `account`.
 pub(super) fn copy(from: &Path, to: &Path, account: Option<&Account>) -> std::io::Result<()> {
-    fs::create_dir(to)?;
-    own(to, account)?;
-    for entry in fs::read_dir(from)? {
-        let entry = entry?;
-        let target = to.join(entry.file_name());
-        if entry.file_type()?.is_dir() {
-            copy(&entry.path(), &target, account)?;
-        } else {
-            fs::copy(entry.path(), &target)?;
-            chown_to(&target, account)?;
-        }
-    }
-    Ok(())
+    crate::scratch::copy_folder(from, to, |copy| if copy.is_dir() { own(copy, account) } else { chown_to(copy, account) })
 }
 
 /// Gives a directory to `account` alone.

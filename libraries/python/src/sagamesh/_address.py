@@ -30,8 +30,7 @@ class PasswordFile:
     def __str__(self) -> str:
         # While its writer has removed or emptied the file, the previous password stays.
         with suppress(OSError, UnicodeError, IndexError):
-            content = Path(self.path).read_bytes()
-            text = content.decode("utf-16" if content[:2] in (b"\xff\xfe", b"\xfe\xff") else "utf-8-sig")
+            text = Path(self.path).read_text(encoding="utf-8")
             self._latest = text.splitlines()[0] or self._latest
         return self._latest
 

@@ -5,12 +5,10 @@ import { parse } from "node:querystring";
 
 import pg from "pg";
 
-/** The first line of a file, which may have a byte order mark. It is empty while its writer has removed the file. */
+/** The first line of a file. It is empty while its writer has removed the file. */
 function firstLine(path: string): string {
   try {
-    const bytes = readFileSync(path);
-    const encoding = { 0xff: "utf-16le", 0xfe: "utf-16be" }[bytes[0] ?? 0] ?? "utf-8";
-    return new TextDecoder(encoding).decode(bytes).split(/\r?\n/)[0] ?? "";
+    return readFileSync(path, "utf8").split(/\r?\n/)[0] ?? "";
   } catch {
     return "";
   }

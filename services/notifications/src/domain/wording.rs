@@ -37,19 +37,7 @@ pub fn body(notice: &Notice) -> String {
 
 /// Wraps the text so that mail clients display its lines unchanged.
 fn wrapped(text: &str) -> String {
-    let mut lines = String::new();
-    let mut width = 0;
-    for word in text.split_whitespace() {
-        let glue = match width {
-            0 => "",
-            width if width + 1 + word.chars().count() > LINE_CHARS_MAX => "\n",
-            _ => " ",
-        };
-        width = word.chars().count() + if glue == " " { width + 1 } else { 0 };
-        lines.push_str(glue);
-        lines.push_str(word);
-    }
-    lines
+    textwrap::fill(text, textwrap::Options::new(LINE_CHARS_MAX).word_splitter(textwrap::WordSplitter::NoHyphenation))
 }
 
 fn because(reason: &CancelReason) -> &'static str {

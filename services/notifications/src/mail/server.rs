@@ -217,7 +217,7 @@ mod tests {
         let (smtp, files) = testkit::Smtp::start_with_starttls().await.unwrap();
         let saved_on_windows = files.authority.with_extension("crt");
         let pem = std::fs::read_to_string(&files.authority).unwrap().replace('\n', "\r\n");
-        std::fs::write(&saved_on_windows, format!("\u{feff}{pem}")).unwrap();
+        std::fs::write(&saved_on_windows, pem).unwrap();
         let mailbox = || "shop@shop.example".parse().unwrap();
         let mail = Message::builder().from(mailbox()).to(mailbox()).body(String::new()).unwrap();
         for (parameters, end) in [

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use project::Project;
 use project::language::Language;
 use semver::Version;
+use walkdir::{DirEntry, WalkDir};
 
 use super::draft::Draft;
 use super::{RELEASED, is_outdated, requirement};
@@ -171,12 +172,12 @@ fn files_at(path: &Path) -> anyhow::Result<Vec<PathBuf>> {
     if !path.is_dir() {
         return Ok(Vec::from_iter(path.exists().then(|| path.to_owned())));
     }
-    let mut files = Vec::new();
-    for entry in fs::read_dir(path)? {
-        let name = entry?.file_name();
-        if name != "node_modules" && !name.to_string_lossy().starts_with('.') {
-            files.extend(files_at(&path.join(name))?);
-        }
-    }
+    let is_own = |entry: &DirEntry| {
+        let name = entry.file_name().to_string_lossy();
+        name != "node_modules" && !name.starts_with('.')
+    };
+    let entries = WalkDir::new(path).min_depth(1).into_iter().filter_entry(is_own);
+    let mut files = entries.map(|entry| entry.map(DirEntry::into_path)).collect::<Result<Vec<_>, _>>()?;
+    files.retain(|file| file.is_file());
     Ok(files)
 }

@@ -74,7 +74,7 @@ pub(super) fn parse(service: &Service, bytes: &[u8], earlier: &Earlier<'_>) -> a
 
 fn described(service: &Service, bytes: &[u8], earlier: &Earlier<'_>) -> Result<Described, String> {
     let name = &service.name;
-    let mut description: Table = serde_json::from_slice(&cli_base::json::plain(bytes))
+    let mut description: Table = serde_json::from_slice(&envelope::text::plain(bytes))
         .map_err(|error| format!("its description is no JSON object: {error}"))?;
     if description.get("protocol") != Some(&json!(PROTOCOL)) {
         return Err(format!("this meshctl speaks protocol {PROTOCOL}: use a meshctl and a library of one release"));

@@ -24,7 +24,7 @@ impl Identity {
         subscriptions.sort();
         let hash = Sha256::digest(subscriptions.concat());
         Self {
-            contract: hash.iter().take(8).map(|byte| format!("{byte:02x}")).collect(),
+            contract: hex::encode(&hash[..8]),
             subscribers: registry.iter().map(|subscriber| subscriber.name()).collect(),
             started_at,
         }

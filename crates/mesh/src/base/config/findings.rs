@@ -32,10 +32,10 @@ impl Findings {
         None
     }
 
-    /// Checks that a file can be opened.
+    /// Checks that a file can be read.
     pub(super) fn file(&mut self, variable: &str, value: Option<&str>) -> Option<PathBuf> {
         let given = given(value)?;
-        if let Err(error) = std::fs::File::open(given) {
+        if let Err(error) = crate::base::secret_file::read(given) {
             // If the file's content was given instead of its path, the key must not reach the log.
             let is_content = given.contains("-----") || nkeys::KeyPair::from_seed(given.trim()).is_ok();
             self.add(variable, (!is_content).then_some(given), format!("the file cannot be read: {error}"));

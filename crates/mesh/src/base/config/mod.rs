@@ -8,8 +8,8 @@
 //! later, the inbox is kept longer than configured, and `janitor_failures_total{reason="retention"}` counts.
 //!
 //! A service without a database rejects the database, retention and relay variables, and takes a concurrency of at most 1000.
-//! `MESH_LISTEN` takes IPv6 in brackets, and `[::]:8080` includes IPv4. Credential, certificate and key files may have a byte order
-//! mark, CRLF line ends or UTF-16.
+//! `MESH_LISTEN` takes IPv6 in brackets, and `[::]:8080` includes IPv4. Credential, certificate and key files are UTF-8 without
+//! a byte order mark, and may have CRLF line ends.
 
 mod address;
 mod check;

@@ -35,6 +35,19 @@ impl NatsTls {
     pub fn is_wanted(&self) -> bool {
         *self != Self::default()
     }
+
+    /// Checks that the NATS client can read each file.
+    ///
+    /// # Errors
+    /// When a file is unreadable, or is not plain UTF-8. The error names it.
+    pub fn check(&self) -> std::io::Result<()> {
+        let client = self.client.iter().flat_map(|(certificate, key)| [certificate, key]);
+        for path in self.ca.iter().chain(client) {
+            crate::base::secret_file::read(path)
+                .map_err(|error| std::io::Error::other(format!("cannot read {}: {error}", path.display())))?;
+        }
+        Ok(())
+    }
 }
 
 impl NatsTlsArguments {

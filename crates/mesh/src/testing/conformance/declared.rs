@@ -85,8 +85,8 @@ pub(super) fn check_published<G>(trial: &Trial<G>, declared: &Declared, publishe
 }
 
 fn read<T: for<'de> Deserialize<'de>>(path: &str) -> anyhow::Result<T> {
-    let text = crate::base::text_file::read(path).with_context(|| format!("{path} cannot be read"))?;
-    serde_json::from_str(&text).with_context(|| format!("{path} has an unexpected format"))
+    let bytes = std::fs::read(path).with_context(|| format!("{path} cannot be read"))?;
+    serde_json::from_slice(&envelope::text::plain(&bytes)).with_context(|| format!("{path} has an unexpected format"))
 }
 
 /// Checks that the reaction is declared with the major version that the code handles, and with the older ones that it upcasts.

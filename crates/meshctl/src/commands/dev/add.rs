@@ -142,9 +142,7 @@ impl Request {
     }
 }
 
-/// Writes a file under another name first, so that the other process never reads half of it.
+/// Writes a file atomically, so that the other process never reads half of it.
 fn write_whole(file: &Path, value: &impl Serialize) -> anyhow::Result<()> {
-    let partial = file.with_extension("partial");
-    let written = fs::write(&partial, serde_json::to_vec(value)?).and_then(|()| fs::rename(&partial, file));
-    written.with_context(|| format!("cannot write {}", file.display()))
+    client::seeds::write_private(file, &serde_json::to_vec(value)?)
 }

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use cli_base::outcome::Failure;
-use cli_base::{json, text};
+use cli_base::json;
 use replay::personal::Needle;
 
 /// The characters that cannot be seen, and that no value begins or ends with.
@@ -14,8 +14,7 @@ fn is_invisible(c: char) -> bool {
 /// The one value in a file.
 pub(super) fn of_file(file: &Path) -> anyhow::Result<String> {
     let refused = |line: usize, why: &str| Failure::usage(format!("{}:{line}: {why}", file.display()));
-    let text = text::decode(&json::read_bytes(file)?).map_err(|line| refused(line, text::NOT_UTF_8))?;
-    let text = text.replace("\r\n", "\n");
+    let text = json::decode(&json::read_bytes(file)?, file)?.replace("\r\n", "\n");
     let mut lines = text.split(['\n', '\r']).zip(1..).filter(|(line, _)| !line.trim().is_empty());
     let (value, line) = lines.next().unwrap_or(("", 1));
     if let Some((_, second)) = lines.next() {

@@ -203,7 +203,7 @@ impl Keyring {
         if self.file_of(entry).exists() {
             return Ok(());
         }
-        self.set(entry, &random()?.map(|byte| format!("{byte:02x}")).concat())
+        self.set(entry, &hex::encode(random()?))
     }
 
     pub(super) fn set(&self, entry: &Entry, value: &str) -> anyhow::Result<()> {

@@ -89,7 +89,7 @@ fn due(step: &str) -> anyhow::Error {
 /// Reads a PEM file for its Secret. During a renewal, a CA certificate is followed by that of the other generation. A server
 /// presents the first certificate in the routes' file and trusts all of them, so routes need no other configuration.
 pub(super) fn read(folder: &Path, name: &str) -> anyhow::Result<Vec<u8>> {
-    let plain = |file: &Path| json::read_bytes(file).map(|bytes| json::plain(&bytes).into_owned());
+    let plain = |file: &Path| json::read_bytes(file).map(|bytes| envelope::text::plain(&bytes));
     let other = match phase(folder) {
         Phase::Idle => None,
         Phase::Added => Some(NEXT),

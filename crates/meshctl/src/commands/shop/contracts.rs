@@ -107,7 +107,10 @@ fn hostile(corpus: &Path) -> anyhow::Result<Vec<Finding>> {
     let mut findings = Vec::new();
     for path in json_files(corpus)? {
         let case: Hostile = read_json(&path)?;
-        let body = case.body.map_or_else(|| bytes(case.body_hex.as_deref().unwrap_or_default()), String::into_bytes);
+        let body = match case.body {
+            Some(text) => text.into_bytes(),
+            None => hex::decode(case.body_hex.unwrap_or_default())?,
+        };
         let read = (reader.read)(&RawMessage { subject: case.subject, headers: case.headers, body });
         let verdict = read.as_ref().map_or_else(DecodeError::reason, |_| "accepted");
         if verdict != case.verdict {
@@ -117,11 +120,6 @@ fn hostile(corpus: &Path) -> anyhow::Result<Vec<Finding>> {
         }
     }
     Ok(findings)
-}
-
-fn bytes(hex: &str) -> Vec<u8> {
-    let digits: Vec<u8> = hex.chars().filter_map(|digit| u8::try_from(digit.to_digit(16)?).ok()).collect();
-    digits.chunks_exact(2).map(|pair| pair[0] << 4 | pair[1]).collect()
 }
 
 /// Checks those of the folders that the types in this program come from.

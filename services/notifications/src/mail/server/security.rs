@@ -43,8 +43,10 @@ pub(super) fn of(url: &Url, host: &str) -> anyhow::Result<(u16, Tls)> {
 
 fn read_authorities(path: &str) -> anyhow::Result<Certificate> {
     let pem = std::fs::read_to_string(path).map_err(|error| anyhow::anyhow!("`ca` names {path}: {error}"))?;
-    ensure!(pem.contains("BEGIN CERTIFICATE"), "`ca` names {path}, which holds no certificate in PEM");
-    let pem = pem.trim_start_matches('\u{feff}');
+    ensure!(
+        pem.lines().any(|line| line.starts_with("-----BEGIN CERTIFICATE")),
+        "`ca` names {path}, which holds no certificate in PEM, as UTF-8 without a byte order mark"
+    );
     Certificate::from_pem(pem.as_bytes()).with_context(|| format!("`ca` names {path}, whose PEM cannot be read"))
 }
 

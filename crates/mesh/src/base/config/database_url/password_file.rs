@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use super::Unusable;
 use super::parameters::Given;
-use crate::base::text_file;
+use crate::base::secret_file;
 
 #[derive(Clone)]
 pub(super) struct PasswordFile {
@@ -16,8 +16,9 @@ pub(super) struct PasswordFile {
 impl PasswordFile {
     pub(super) fn open(Given { by, value }: &Given) -> Result<Self, Unusable> {
         let path = PathBuf::from(value);
-        let unusable = || Unusable::about(format!("{by} {value}"), "the file cannot be read, or is empty");
-        let latest = Arc::new(Mutex::new(read(&path).ok_or_else(unusable)?));
+        let why = "the file cannot be read, is empty, or is not UTF-8 without a byte order mark";
+        let password = read(&path).ok_or_else(|| Unusable::about(format!("{by} {value}"), why))?;
+        let latest = Arc::new(Mutex::new(password));
         Ok(Self { path, latest })
     }
 
@@ -32,6 +33,6 @@ impl PasswordFile {
 }
 
 fn read(path: &Path) -> Option<String> {
-    let text = text_file::read(path).ok()?;
+    let text = secret_file::read(path).ok()?;
     text.lines().next().filter(|line| !line.is_empty()).map(str::to_owned)
 }

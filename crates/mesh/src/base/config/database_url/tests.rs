@@ -133,23 +133,24 @@ proptest! {
 }
 
 #[tokio::test]
-async fn a_ca_file_is_used_in_every_verifying_mode_even_with_a_bom() {
+async fn a_ca_file_is_used_in_every_verifying_mode_and_refused_with_a_byte_order_mark() {
     let postgres = Postgres::start(PostgresOptions::new().without_fsync().mutual_tls()).await.unwrap();
     postgres.create_role_database("orders", "orders").await.unwrap();
     let (ours, folder) = (postgres.tls_files().unwrap(), testkit::scratch::dir("marked").unwrap());
-    let marked = |path: &std::path::Path| {
+    let saved = |mark: &str, path: &std::path::Path| {
         let copy = folder.path().join(path.file_name().unwrap());
-        std::fs::write(&copy, format!("\u{feff}{}", std::fs::read_to_string(path).unwrap().replace('\n', "\r\n")))
-            .unwrap();
+        std::fs::write(&copy, format!("{mark}{}", std::fs::read_to_string(path).unwrap().replace('\n', "\r\n"))).unwrap();
         copy.display().to_string()
     };
-    let client = format!("sslcert={}&sslkey={}", marked(&ours.certificate), marked(&ours.key));
+    let refused = read(&format!("postgres://kim@db/orders?sslrootcert={}", saved("\u{feff}", &ours.authority)), &[]);
+    assert!(refused.unwrap_err().contains("without a byte order mark"));
+    let client = format!("sslcert={}&sslkey={}", saved("", &ours.certificate), saved("", &ours.key));
     let other = Nats::start(NatsOptions::new().mutual_tls()).await.unwrap();
     let foreign = other.tls_files().unwrap().authority.display().to_string();
     let address = postgres.url_for("orders", "orders");
     let address = address.split('?').next().unwrap();
     for mode in ["require", "verify-ca", "verify-full"] {
-        for (authority, is_trusted) in [(marked(&ours.authority), true), (foreign.clone(), false)] {
+        for (authority, is_trusted) in [(saved("", &ours.authority), true), (foreign.clone(), false)] {
             let url = read(&format!("{address}?sslmode={mode}&sslrootcert={authority}&{client}"), &[]).unwrap();
             match PgConnection::connect_with(&url.connect_options("test")).await {
                 Ok(_) => assert!(is_trusted, "{mode} takes a server that another authority signed"),

@@ -10,9 +10,10 @@ use sqlx::postgres::{PgConnectOptions, PgSslMode};
 use super::parameters::{Given, Parameters};
 use super::{Environment, Unusable};
 use crate::base::config::may_hold_secret;
-use crate::base::text_file;
+use crate::base::secret_file;
 
 const VERIFIED: &str = "is taken as sslmode=verify-full: the server's certificate has to be valid and name the host";
+const NOT_PLAIN: &str = "the file is not in the PEM format, as UTF-8 without a byte order mark";
 
 /// How a connection is protected.
 #[derive(Clone)]
@@ -50,7 +51,7 @@ impl Tls {
         let authority = match named {
             Some(_) if is_system => None,
             Some(given) => Some(Pem::of(given)?),
-            None => default_authority(environment),
+            None => default_authority(environment)?,
         };
         let is_named = named.is_some();
         let (mode, warning) = match (asked, binds) {
@@ -75,16 +76,16 @@ impl Tls {
     /// Applies all TLS settings, overriding those that sqlx read from the environment.
     pub(super) fn apply(&self, options: PgConnectOptions) -> PgConnectOptions {
         let options = options.ssl_mode(self.mode);
-        let options = match self.authority.as_ref().map_or(Pem::Inline(String::new()), Pem::readable) {
+        let options = match self.authority.clone().unwrap_or(Pem::Inline(String::new())) {
             Pem::File(path) => options.ssl_root_cert(path),
             Pem::Inline(text) => options.ssl_root_cert_from_pem(text.into_bytes()),
         };
         let Some((certificate, key)) = &self.client else { return options };
-        let options = match certificate.readable() {
+        let options = match certificate {
             Pem::File(path) => options.ssl_client_cert(path),
             Pem::Inline(text) => options.ssl_client_cert_from_pem(text),
         };
-        match key.readable() {
+        match key {
             Pem::File(path) => options.ssl_client_key(path),
             Pem::Inline(text) => options.ssl_client_key_from_pem(text),
         }
@@ -118,9 +119,15 @@ fn binds_channel(parameters: &Parameters) -> Result<Option<&'static str>, Unusab
 }
 
 /// libpq verifies the server by this file when it exists.
-fn default_authority(environment: Environment<'_>) -> Option<Pem> {
-    let path = Path::new(&environment("HOME")?).join(".postgresql/root.crt");
-    path.is_file().then_some(Pem::File(path))
+fn default_authority(environment: Environment<'_>) -> Result<Option<Pem>, Unusable> {
+    let Some(home) = environment("HOME") else { return Ok(None) };
+    let path = Path::new(&home).join(".postgresql/root.crt");
+    match secret_file::read(&path) {
+        Err(error) if error.kind() == std::io::ErrorKind::InvalidData => {
+            Err(Unusable::about(path.display().to_string(), NOT_PLAIN))
+        }
+        _ => Ok(path.is_file().then_some(Pem::File(path))),
+    }
 }
 
 fn client(parameters: &Parameters) -> Result<Option<(Pem, Pem)>, Unusable> {
@@ -136,26 +143,14 @@ impl Pem {
         if value.contains("-----BEGIN") {
             return Ok(Self::Inline(value.trim_start_matches('\u{feff}').to_owned()));
         }
-        let why = match std::fs::read(value) {
-            Ok(bytes) => {
-                let text = text_file::read_if_marked(value.as_ref());
-                if text.as_deref().unwrap_or(&String::from_utf8_lossy(&bytes)).contains("-----BEGIN") {
-                    return Ok(Self::File(value.into()));
-                }
-                "the file is not in the PEM format"
-            }
+        let why = match secret_file::read(value) {
+            Ok(text) if text.contains("-----BEGIN") => return Ok(Self::File(value.into())),
+            Ok(_) => "the file is not in the PEM format",
+            Err(error) if error.kind() == std::io::ErrorKind::InvalidData => NOT_PLAIN,
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => "the file does not exist",
             Err(_) => "the file cannot be read",
         };
         let about = if may_hold_secret(value) { (*by).to_owned() } else { format!("{by}={value:?}") };
         Err(Unusable::about(about, why))
-    }
-
-    /// Converts to a form that sqlx can read: it cannot parse a file with a byte order mark.
-    fn readable(&self) -> Self {
-        match self {
-            Self::File(path) => text_file::read_if_marked(path).map_or_else(|| self.clone(), Self::Inline),
-            Self::Inline(_) => self.clone(),
-        }
     }
 }

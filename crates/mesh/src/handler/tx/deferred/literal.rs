@@ -88,9 +88,7 @@ fn text(bytes: &[u8]) -> Option<String> {
 }
 
 fn hex(bytes: &[u8]) -> Option<String> {
-    let mut text = r"\x".to_owned();
-    bytes.iter().try_for_each(|byte| write!(text, "{byte:02x}")).ok()?;
-    Some(text)
+    Some(format!(r"\x{}", hex::encode(bytes)))
 }
 
 /// Rust writes the shortest digits that are read as the same number. Only the bits of a NaN would be lost.

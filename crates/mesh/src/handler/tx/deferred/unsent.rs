@@ -76,7 +76,7 @@ impl Unsent {
     fn prepare(&mut self, sql: &'static str, types: Vec<&'static str>) -> usize {
         let definition = format!("{} as {sql}", in_parentheses(types.iter().copied()));
         let digest = Sha256::digest(&definition);
-        let name = digest[..16].iter().fold("mesh_".to_owned(), |name, byte| format!("{name}{byte:02x}"));
+        let name = format!("mesh_{}", hex::encode(&digest[..16]));
         self.push(&format!("select mesh.prepare_once('{name}', {})", quoted(&definition)));
         self.prepared.push(Prepared { sql, types, name });
         self.prepared.len() - 1

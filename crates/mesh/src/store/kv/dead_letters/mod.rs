@@ -217,7 +217,7 @@ fn token(key: &str) -> String {
     if !key.is_empty() && key.len() <= KEY_CHARS_MAX && key.bytes().all(is_plain) {
         return key.to_owned();
     }
-    let hash: String = Sha256::digest(key).iter().map(|byte| format!("{byte:02x}")).collect();
+    let hash = hex::encode(Sha256::digest(key));
     // No plain key begins like this.
     format!("={hash}")
 }
