@@ -77,7 +77,9 @@ fn essentials(root: &Path) -> BTreeMap<String, String> {
         let name = path.strip_prefix(root).unwrap().to_str().unwrap().to_owned();
         let text = String::from_utf8(bytes).unwrap();
         let ends_with = |endings: &[&str]| endings.iter().any(|ending| name.ends_with(ending));
-        let text = if ["contracts/", "helm/", "nats/"].iter().any(|synced| name.starts_with(synced)) {
+        let text = if ["contracts/", "helm/", "nats/"].iter().any(|synced| name.starts_with(synced))
+            || ends_with(&["explore.json", "explore.test.ts", "test_explore.py"])
+        {
             return None;
         } else if name.starts_with("vendor/") {
             text
@@ -87,7 +89,9 @@ fn essentials(root: &Path) -> BTreeMap<String, String> {
             lines.join("\n")
         } else if ends_with(&["mails.py", "mails.ts", "mails/src/main.rs", "Cargo.toml"]) {
             let code = text.lines().filter_map(|line| line.split("# ").next()?.split("// ").next());
-            code.map(without_lowest_version).collect::<String>().replace([' ', ','], "")
+            let code = code.map(without_lowest_version).collect::<String>().replace([' ', ','], "");
+            // An upgrade neither removes a setting that has the default value, nor tunes the build.
+            ["batch=256", "batch:256", "lto=\"thin\""].iter().fold(code, |code, setting| code.replace(setting, ""))
         } else if ends_with(&[".py", ".ts", ".rs", ".sql", ".jsonl", ".md", ".lock"]) {
             String::new()
         } else {
@@ -156,18 +160,15 @@ async fn edits_names_and_line_endings_are_kept() {
     project.replace("Dockerfile", "SERVICE=trips", "SERVICE=renamed");
     project.replace("Dockerfile", "WORKDIR /app\n", "RUN ours\nWORKDIR /app\n");
     project.replace("build.sh", "python3 -m", "python3.12 -m");
-    project.replace("services/hotels.py", "events=ev", "batch=1, events=ev");
     project.write("requirements.txt", &(project.read("requirements.txt") + "stripe==1\n"));
-    project.write("explore.json", r#"{"thorough": false}"#);
     for (path, bytes) in files(&project.root) {
         fs::write(path, format!("\u{feff}{}", String::from_utf8(bytes).unwrap().replace('\n', "\r\n"))).unwrap();
     }
-    let chosen = || ["build.sh", "services/hotels.py", "explore.json"].map(|file| project.read(file));
-    let before = chosen();
+    let edited = project.read("build.sh");
 
     let report = upgrade(&project, "").await;
     assert_eq!(each(&report["by_hand"], "path"), ["build.sh"]);
-    assert_eq!(chosen(), before);
+    assert_eq!(project.read("build.sh"), edited);
     let dockerfile = project.read("Dockerfile");
     assert!(dockerfile.contains("RUN ours\r\n") && dockerfile.contains("=renamed\r\nARG COMMAND"), "{dockerfile}");
     let requirements =
@@ -190,18 +191,17 @@ async fn a_dockerfile_that_installs_first_and_an_exception_for_git_keep_working(
 }
 
 #[tokio::test]
-async fn an_edited_library_stays_and_so_does_the_code_that_would_need_the_new_one() {
+async fn an_edited_library_stays_and_a_skipped_step_is_offered_again() {
     let project = unpack(Project::without_cargo(), RELEASE_0_2, "typescript").await;
     project.write("vendor/sagamesh/src/tx.ts", "// patched");
     let library = files(&project.root.join("vendor"));
-    let report = upgrade(&project, "--skip thorough").await;
-    assert_eq!(each(&report["steps"], "step"), ["build-files", "ignore-files"]);
+    let report = upgrade(&project, "--skip ignore-files").await;
+    assert_eq!(each(&report["steps"], "step"), ["build-files"]);
     assert!(each(&report["by_hand"], "task")[0].contains("src/tx.ts"), "{report:#}");
     assert!(files(&project.root.join("vendor")) == library);
 
     fs::remove_dir_all(project.root.join("vendor/sagamesh")).unwrap();
-    assert_eq!(each(&upgrade(&project, "").await["steps"], "step"), ["library", "batch", "thorough"]);
-    assert!(project.read("mails.ts").contains("batch: 256"));
+    assert_eq!(each(&upgrade(&project, "").await["steps"], "step"), ["library", "ignore-files"]);
 }
 
 #[tokio::test]

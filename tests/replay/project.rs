@@ -20,6 +20,8 @@ pub(crate) fn of_services(contracts: &str, nats: &str, services: &str) -> Projec
     let (project, contracts, nats) = (Project::new("shop"), checkout(contracts), checkout(nats));
     let text = format!("[project]\nname = \"shop\"\ncontracts = {contracts:?}\nnats = {nats:?}\n{services}");
     project.write("mesh.toml", &text);
+    // Most of these projects run only some of the services, so some checks are skipped.
+    project.write("explore.json", r#"{"thorough": false}"#);
     project
 }
 

@@ -104,7 +104,7 @@ impl Checks {
             before: settings.before,
             deadlines: settings.deadlines,
             answers: settings.answers,
-            is_thorough: settings.thorough,
+            is_thorough: settings.thorough.unwrap_or(true),
             compared: settings.compare,
             waivers: settings.waive,
             effects: Effects {

@@ -277,7 +277,7 @@ impl Report {
                 writeln!(f, "\nto accept that a check is skipped, list it under `waive.checks` in {FILE}")
             }
             (false, _) if findings().any(|finding| finding.is_certain) || !skipped.is_empty() => {
-                writeln!(f, "\nwith \"thorough\": true in {FILE}, a skipped check or a warning fails the run")
+                writeln!(f, "\nwithout \"thorough\": false in {FILE}, a skipped check or a warning fails the run")
             }
             _ => writeln!(f),
         }

@@ -18,8 +18,8 @@ pub(crate) const FILE: &str = "explore.json";
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct Settings {
-    /// Whether a skipped check and a finding fail the run. Otherwise they are warnings.
-    pub(crate) thorough: bool,
+    /// Whether a skipped check and a finding fail the run, as they do unless this is false.
+    pub(crate) thorough: Option<bool>,
     /// Results of outside calls, by `<service>/<subscriber>`.
     pub(crate) calls: BTreeMap<String, Vec<Json>>,
     /// The outside calls that are really made for the demo requests, as `<service>/<subscriber>`.

@@ -57,7 +57,6 @@ async fn in_project_of(team: &str) -> Project {
             &format!("{name}/main.py"),
             &format!("{EVENTS}mesh = Service('{name}', Psycopg()){code}mesh.main()"),
         );
-        project.write(&format!("{name}/explore.json"), r#"{"thorough": true}"#);
         project.expect(0, &format!("sync --project {name}")).await;
     }
     project.expect(0, "contracts pull bank --no-sync --project shop").await;

@@ -23,7 +23,6 @@ async fn a_demo_passes_a_timer_and_explore_finds_a_lost_webhook_and_a_deadline_t
     project.write("mesh.toml", PROJECT);
     project.write("shop.py", include_str!("timing/shop.py"));
     project.write("shop.sql", "create table if not exists orders (id text primary key, status text not null);");
-    project.write("explore.json", r#"{ "thorough": true }"#);
     project.expect(0, "sync").await;
     let printed = project.expect(0, "explore --strict").await.out;
     assert!(printed.contains("captured as finished with Shipped") && !printed.contains("warning"), "{printed}");
@@ -43,7 +42,7 @@ async fn a_demo_passes_a_timer_and_explore_finds_a_lost_webhook_and_a_deadline_t
     let line = r#""deadlines": { "shop.expired": ["shop.paid"] }"#;
     let printed = project.expect(0, "explore early.jsonl --strict").await.out;
     assert!(printed.contains("warning: cannot tell whether Paid ends") && printed.contains(line), "{printed}");
-    project.replace("explore.json", "true", &format!("true, {line}"));
+    project.write("explore.json", &format!("{{ {line} }}"));
     let printed = project.expect(1, "explore early.jsonl").await.out;
     assert!(printed.contains("! Expired fires after Paid has ended its wait"), "{printed}");
 }

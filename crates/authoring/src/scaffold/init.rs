@@ -164,7 +164,6 @@ impl Init {
             ("namespace", &namespace),
         ];
         changes.create("README.md", fill(template!("project/README.md.in"), &values));
-        changes.create("explore.json", template!("project/explore.json"));
         changes.next = self.service.as_ref().map_or_else(|| format!("Next:\n  meshctl demo\n  {test}"), service::next);
         if folder != Path::new(".") {
             changes.next = changes.next.replacen('\n', &format!("\n  cd {}\n", folder.display()), 1);

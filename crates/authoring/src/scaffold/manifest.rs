@@ -84,7 +84,7 @@ impl Origin {
 
 /// Turns thin LTO on, if the manifest has a release profile that leaves it open. Our own profile does without it, because it
 /// would add many minutes to each build of `meshctl`.
-pub(super) fn optimise_at_link_time(manifest: &mut DocumentMut) {
+fn optimise_at_link_time(manifest: &mut DocumentMut) {
     let profiles = manifest.get_mut("profile").and_then(Item::as_table_like_mut);
     if let Some(release) = profiles.and_then(|profiles| profiles.get_mut("release")?.as_table_like_mut())
         && !release.contains_key("lto")

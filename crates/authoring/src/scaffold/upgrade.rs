@@ -4,9 +4,8 @@
 //! answer. The steps judge a project by its files alone, so it keeps no record of its upgrades.
 //!
 //! When you change a template, a test that compares upgraded projects with new ones fails. Then copy the template's released
-//! text to `templates/released/VERSION/`, or add a step if the change is a setting.
+//! text to `templates/released/VERSION/`. A setting needs no step, because an absent one means what a new project has.
 
-mod batch;
 mod crates;
 mod draft;
 mod files;
@@ -177,7 +176,7 @@ impl fmt::Display for Report {
         } else if !self.steps.is_empty() {
             f.write_str("nothing was written")
         } else if self.by_hand.is_empty() && self.skipped.is_empty() {
-            write!(f, "the libraries and settings are those of {}", self.version)
+            write!(f, "the libraries and build files are those of {}", self.version)
         } else {
             f.write_str("there is no other step to apply")
         }

@@ -22,6 +22,8 @@ pub(crate) fn project_of(services: &[(&str, &str)], bug: &str) -> Project {
     }
     let project = Project::new("marketplace");
     project.write("mesh.toml", &text);
+    // Checks that need the other services are skipped.
+    project.write("explore.json", r#"{"thorough": false}"#);
     symlink(format!("{EXAMPLE}/flows"), project.root.join("captured")).unwrap();
     project
 }

@@ -62,7 +62,12 @@ async fn a_join_that_a_release_left_half_finished_completes_with_its_last_part()
 async fn the_settings_of_a_release_lead_explore_to_the_same_endings() {
     for archive in archives("exploration.tar.gz") {
         let project = project_of(&[("payouts", env!("CARGO_BIN_EXE_payouts"))], "");
-        project.write("explore.json", &read(&archive, "explore.json"));
+        let mut settings: Value = read(&archive, "explore.json").parse().unwrap();
+        // One service runs, and the first release could not waive the checks that need the others.
+        if settings.get("waive").is_none() {
+            settings["thorough"] = false.into();
+        }
+        project.write("explore.json", &settings.to_string());
         project.write("capture.jsonl", &read(&archive, "capture.jsonl"));
         let reports =
             [project.expect(0, "explore capture.jsonl --strict --json").await.out, read(&archive, "report.json")];

@@ -24,6 +24,7 @@ async fn a_call_gives_up_in_time_and_explore_warns_of_one_that_cannot() {
     assert!(!captured.contains("Smith"), "the error has pseudonyms, also in that header: {captured}");
 
     project.expect(0, "capture up --output up.jsonl").await;
+    project.write("explore.json", r#"{"thorough": false}"#);
     let explored = project.expect(0, "explore up.jsonl --strict").await.out;
     assert!(!explored.contains("keeps failing") && !explored.contains("no order reached"), "{explored}");
 

@@ -15,7 +15,6 @@ async fn a_pool_of_equal_items_a_waiting_period_and_the_fix_of_a_captured_overse
     let oversell = ("items - 1 where", "items - 0 where");
     let incident = Incident::start_with(Language::Python, "sound.py", SCHEMA, &[oversell]).await;
     let project = &incident.probe.project;
-    project.write("explore.json", r#"{"thorough": true}"#);
     incident.execute("insert into stock values ('mug', 1)").await;
     for (path, key, events) in [
         ("/rides/ride", "ride", "hired taken returned"),

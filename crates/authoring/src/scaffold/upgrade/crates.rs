@@ -1,4 +1,4 @@
-//! Updates a Rust project's manifests: the crates of this release, and the release profile.
+//! Updates a Rust project's manifests to the crates of this release.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -11,7 +11,7 @@ use toml_edit::{DocumentMut, Item, TableLike};
 use super::draft::Draft;
 use super::{is_outdated, requirement};
 use crate::library_version::CURRENT;
-use crate::scaffold::manifest::{Origin, optimise_at_link_time};
+use crate::scaffold::manifest::Origin;
 use crate::scaffold::source_file;
 
 /// The runtime's package in a registry, and the prefix of the others.
@@ -146,17 +146,6 @@ pub(super) fn upgrade(draft: &mut Draft<'_>, mesh: Option<&str>) -> anyhow::Resu
         }
         draft.set_text(&path, &manifest.to_string())?;
     }
-    suggest_allocator(draft)
-}
-
-pub(super) fn lto(draft: &mut Draft<'_>) -> anyhow::Result<()> {
-    if services(draft.project).next().is_none() {
-        return Ok(());
-    }
-    for (path, mut manifest) in manifests(draft)? {
-        optimise_at_link_time(&mut manifest);
-        draft.set_text(&path, &manifest.to_string())?;
-    }
     Ok(())
 }
 
@@ -205,15 +194,4 @@ fn new_origin(project: &Project, place: &Place, mesh: Option<&str>) -> anyhow::R
         Place::Git(ours) => installed().filter(|origin| matches!(origin, Origin::Git { url, .. } if url == ours)),
         Place::Folder(folder) => installed().filter(|_| !folder.starts_with(&project.root)),
     })
-}
-
-/// The services of 0.1.1 were generated without an allocator.
-fn suggest_allocator(draft: &mut Draft<'_>) -> anyhow::Result<()> {
-    let project = draft.project;
-    for file in services(project).filter_map(|name| source_file::of_service(project, name).ok()) {
-        if file.ends_with("main.rs") && !source_file::read(&file)?.contains("global_allocator") {
-            draft.leave(&file, "for the speed of a new service, make mimalloc its #[global_allocator]");
-        }
-    }
-    Ok(())
 }

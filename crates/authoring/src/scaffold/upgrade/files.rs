@@ -3,7 +3,6 @@
 use std::path::Path;
 
 use project::language::Language;
-use semver::Version;
 
 use super::crates;
 use super::draft::Draft;
@@ -13,9 +12,6 @@ use crate::scaffold::changes::Changes;
 use crate::scaffold::library::{self, Package};
 use crate::scaffold::source_file::plain;
 use crate::scaffold::{ignored, template, workspace};
-
-/// The first release whose projects have a test that explores. A later project without one has deleted it.
-const EXPLORES_SINCE: Version = Version::new(0, 3, 0);
 
 /// The requirement that installs the package itself, for which pip needs its files.
 const EDITABLE: &str = "--editable .";
@@ -106,24 +102,6 @@ pub(super) fn ignore_files(draft: &mut Draft<'_>) -> anyhow::Result<()> {
     }
     for (path, bytes) in changes.into_files() {
         draft.set_text(&path, &plain(&String::from_utf8(bytes)?))?;
-    }
-    Ok(())
-}
-
-/// Adds the test to one package, since it runs the whole project.
-pub(super) fn explore_test(draft: &mut Draft<'_>) -> anyhow::Result<()> {
-    let project = draft.project;
-    let Some(&(package, _)) = packages::all(project).first() else { return Ok(()) };
-    let file = match package.language {
-        Language::TypeScript => "explore.test.ts",
-        Language::Python => "tests/test_explore.py.in",
-    };
-    let path = package.directory.join(file.trim_end_matches(".in"));
-    let version_before = Installed::find(&draft.original(), package)?.version;
-    let lacks_it = version_before.is_some_and(|version| version < EXPLORES_SINCE) && !path.exists();
-    if lacks_it && !project.demo.requests.is_empty() && Installed::find(draft, package)?.is_current() {
-        let test = library::template(package.language, &format!("travel/{file}"))?;
-        draft.set_text(&path, &test.replace("trip", "flow"))?;
     }
     Ok(())
 }

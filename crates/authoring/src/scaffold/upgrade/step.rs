@@ -6,7 +6,7 @@ use clap::ValueEnum;
 use serde::Serialize;
 
 use super::draft::Draft;
-use super::{batch, crates, files, packages, settings};
+use super::{crates, files, packages, settings};
 
 /// The steps, in the order in which they run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum, Serialize)]
@@ -16,18 +16,10 @@ pub(super) enum Step {
     Library,
     /// The Dockerfile, build.sh and the dependencies
     BuildFiles,
-    /// Link-time optimisation in Rust's release builds
-    Lto,
     /// .gitignore, .dockerignore and .gitattributes
     IgnoreFiles,
     /// The variables of `env` in mesh.toml, which a deployment no longer gets
     Env,
-    /// Shared transactions in Python and TypeScript
-    Batch,
-    /// The strict checks of `explore`
-    Thorough,
-    /// A test that runs `explore`
-    ExploreTest,
 }
 
 impl Step {
@@ -36,12 +28,8 @@ impl Step {
         match self {
             Self::Library => packages::upgrade(draft, mesh).and_then(|()| crates::upgrade(draft, mesh)),
             Self::BuildFiles => files::build_files(draft),
-            Self::Lto => crates::lto(draft),
             Self::IgnoreFiles => files::ignore_files(draft),
             Self::Env => settings::env(draft),
-            Self::Batch => batch::add(draft),
-            Self::Thorough => settings::thorough(draft),
-            Self::ExploreTest => files::explore_test(draft),
         }
     }
 
@@ -56,27 +44,11 @@ impl Step {
                  An image for Python or TypeScript can run the service's migrations, and takes its command as a build argument.\n\
                  Python's dependencies are in pyproject.toml, with the faster HTTP parser httptools. Those that you added stay."
             }
-            Self::Lto => {
-                "A release build optimises across crates. A service may get a little faster, but takes minutes longer to link.\n\
-                 To opt out, write false."
-            }
             Self::IgnoreFiles => {
                 "Files such as .env stay out of git and out of images, so a deployed service can no longer read one.\n\
                  Replace any secret that is already in a commit or an image."
             }
             Self::Env => "A deployment gets no variable from `env` in mesh.toml.",
-            Self::Batch => {
-                "Under load, up to 256 deliveries share a transaction, which is faster. They share its `now()`, and their locks\n\
-                 last until its commit. After a rollback their handlers run again, with whatever they do outside the database.\n\
-                 To opt out, set `batch` to 1 on the service or on a handler."
-            }
-            Self::Thorough => {
-                "`meshctl explore` fails on a skipped check, and on findings about rows and deadlines that were only warnings.\n\
-                 So a run that passes today may fail. To opt out, write false."
-            }
-            Self::ExploreTest => {
-                "Your tests also run the demo requests in every order of their deliveries. That takes longer, and needs meshctl."
-            }
         }
     }
 }

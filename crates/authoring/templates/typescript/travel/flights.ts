@@ -6,7 +6,6 @@ import { FlightBooked, FlightRefused, FlightReleased, FlightUnneeded, TripReques
 export const mesh = service("flights", {
   db: postgres,
   schema: new URL("flights.sql", import.meta.url),
-  batch: 256, // Under load, handlers share transactions.
 });
 
 // However often the event is delivered, the seats are taken once.

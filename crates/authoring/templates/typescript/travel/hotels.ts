@@ -6,7 +6,6 @@ import { HotelBooked, HotelRefused, HotelReleased, HotelUnneeded, TripRequested 
 export const mesh = service("hotels", {
   db: postgres,
   schema: new URL("hotels.sql", import.meta.url),
-  batch: 256, // Under load, handlers share transactions.
 });
 
 // A room sleeps up to four.

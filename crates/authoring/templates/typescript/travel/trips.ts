@@ -5,10 +5,7 @@ import { z } from "zod";
 import { FlightBooked, FlightRefused, FlightUnneeded, HotelBooked, HotelRefused, HotelUnneeded } from "./events.ts";
 import { TripCancelled, TripConfirmed, TripExpired, TripRequested } from "./events.ts";
 
-export const mesh = service("trips", {
-  db: postgres,
-  batch: 256, // Under load, handlers share transactions.
-});
+export const mesh = service("trips", { db: postgres });
 
 const NewTrip = TripRequested.schema.omit({ trip_id: true });
 
