@@ -173,8 +173,7 @@ sidecar:
   existingSecret: ""
   # -- Key of that Secret.
   secretKey: secret
-  # While these four are empty, the sidecar stays on the image of `meshctl` if `provisioning.image` selects another one than the default,
-  # and after `--reuse-values` from a chart before 0.4.0. That image is larger, and has the same sidecar.
+  # If you mirror or pin `provisioning.image`, do the same here.
   image:
     # -- Registry of the sidecar. Defaults to `global.imageRegistry`, else to `image.registry`.
     registry: ""

@@ -13,7 +13,7 @@ Rendered as JSON: callers take it apart with `fromJson`.
 */}}
 {{- define "mesh.declaration" -}}
 {{- $provisioning := deepCopy .Values.provisioning -}}
-{{- if (.Values.server).enabled -}}
+{{- if .Values.server.enabled -}}
 {{- $_ := set $provisioning "streamReplicas" ($provisioning.streamReplicas | default .Values.server.replicas) -}}
 {{- /* A full stream refuses events, and they wait in their outboxes. A full disk stops the server. */ -}}
 {{- $_ := set $provisioning "maxBytes" ($provisioning.maxBytes | default (div (mul (include "mesh.serverBytes" .) 8) 10)) -}}

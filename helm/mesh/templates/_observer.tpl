@@ -2,7 +2,7 @@
 {{ include "mesh-common.fullname" . }}-observer
 {{- end }}
 
-{{/* `true` when the observer is installed. After `helm upgrade --reuse-values` from an older chart there are no values for it. */}}
+{{/* `true` when the observer is installed. */}}
 {{- define "mesh.hasObserver" -}}
 {{- with .Values.observer }}
 {{- $authenticates := or .auth.existingSecret .auth.proxy.userHeader }}

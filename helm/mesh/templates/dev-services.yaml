@@ -2,7 +2,7 @@
 The services of a trial. A chart's dependencies are fixed, and a project's services are not. So this renders the templates of the
 chart `service`, to which files/service is a link, once for each values file.
 */}}
-{{- if and (.Values.devStack).services (not (include "mesh-common.devStack" .)) }}
+{{- if and .Values.devStack.services (not (include "mesh-common.devStack" .)) }}
 {{- fail "mesh: devStack.services needs global.devStack.enabled=true. Outside a trial, install each service with the chart service" }}
 {{- end }}
 {{- $templates := "" }}
@@ -11,7 +11,7 @@ chart `service`, to which files/service is a link, once for each values file.
 {{- $templates = print $templates "\n---\n" ($.Files.Get (printf "files/service/templates/%s.yaml" .)) }}
 {{- end }}
 {{- $chart := dict "Name" "service" "IsRoot" false "Version" .Chart.Version "AppVersion" .Chart.AppVersion }}
-{{- range $name, $text := (.Values.devStack).services }}
+{{- range $name, $text := .Values.devStack.services }}
 {{- $synced := fromYaml $text }}
 {{- if not ($synced.provisioning).service }}
 {{- fail (printf "mesh: devStack.services.%s is not the text of a values file of `meshctl sync`: pass that file with --set-file" $name) }}

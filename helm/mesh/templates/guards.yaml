@@ -5,7 +5,7 @@ the StatefulSet, which somebody may have scaled by hand. The chart `shop` checks
 {{- if and .Release.IsUpgrade (not (.Values.global).allowNatsRemoval) }}
 {{- $trial := include "mesh-common.devName" (dict "root" . "what" "nats") }}
 {{- $wanted := dict $trial (include "mesh-common.devStack" . | empty | ternary 0 1) "nats-config" 0 }}
-{{- if (.Values.server).enabled }}{{ $_ := set $wanted "nats-config" (int .Values.server.replicas) }}{{ end }}
+{{- if .Values.server.enabled }}{{ $_ := set $wanted "nats-config" (int .Values.server.replicas) }}{{ end }}
 {{- range $name, $after := $wanted }}
 {{- $installed := lookup "v1" "ConfigMap" $.Release.Namespace $name }}
 {{- $labels := dig "metadata" "labels" dict $installed }}
@@ -21,7 +21,7 @@ the StatefulSet, which somebody may have scaled by hand. The chart `shop` checks
 {{- end }}
 {{- end }}
 {{- /* The chart cannot know how many servers and how much disk somebody else's NATS has. An installed stream stays as it is. */}}
-{{- $bringsNats := or (.Values.server).enabled (include "mesh-common.devStack" .) }}
+{{- $bringsNats := or .Values.server.enabled (include "mesh-common.devStack" .) }}
 {{- if and .Release.IsInstall (not $bringsNats) (ne .Values.provisioning.mode "none") }}
 {{- if not (and .Values.provisioning.streamReplicas .Values.provisioning.maxBytes) }}
 {{- fail "mesh: on your own NATS, provisioning.streamReplicas and provisioning.maxBytes are required. Set the first to the number of servers that store each event: 1, 3 or 5. Set the second to less than a server's disk, or to -1 for no limit. A stream that was installed without them has 1 and -1" }}

@@ -38,7 +38,7 @@ spec:
       serviceAccountName: {{ include "mesh-common.serviceAccountName" . }}
       {{- include "mesh-common.spread" $of | nindent 6 }}
       {{- /* It exits when NATS is unreachable at its start, which a server of the same release still is. */}}
-      {{- if and (eq .Values.provisioning.mode "job") (or (.Values.server).enabled (include "mesh-common.devStack" .)) }}
+      {{- if and (eq .Values.provisioning.mode "job") (or .Values.server.enabled (include "mesh-common.devStack" .)) }}
       initContainers:
         {{- include "mesh.container" (dict "root" . "name" "wait" "args" (list "pod" "wait" "--user" "mesh-observer")) | nindent 8 }}
           env:

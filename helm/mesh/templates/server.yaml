@@ -1,4 +1,4 @@
-{{- if (.Values.server).enabled }}
+{{- if .Values.server.enabled }}
 {{- /* The names are fixed, because `meshctl secrets create` has put them into the certificates before there was a release. */}}
 {{- include "mesh.serverGuards" . }}
 {{- $of := dict "root" . "component" "nats" }}

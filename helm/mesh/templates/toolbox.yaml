@@ -1,8 +1,8 @@
-{{- if (.Values.toolbox).enabled }}
+{{- if .Values.toolbox.enabled }}
 {{- $name := printf "%s-toolbox" (include "mesh-common.fullname" .) }}
 {{- $of := dict "root" . "component" "toolbox" }}
 {{- $monitor := "" }}
-{{- if (.Values.server).enabled }}{{ $monitor = "nats-headless" }}
+{{- if .Values.server.enabled }}{{ $monitor = "nats-headless" }}
 {{- else if include "mesh-common.devStack" . }}{{ $monitor = include "mesh-common.devName" (dict "root" . "what" "nats") }}
 {{- end }}
 {{- /* NACK stores no declarations in the mesh, so `doctor` finds them in `nats/` of the working directory. */}}

@@ -1,11 +1,11 @@
-{{/* `true` when the release declares the service in NATS. After `helm upgrade --reuse-values` from an older chart there are no values for it. */}}
+{{/* `true` when the release declares the service in NATS. */}}
 {{- define "service.provisions" -}}
-{{- if and (.Values.provisioning).enabled .Values.provisioning.service }}true{{ end }}
+{{- if and .Values.provisioning.enabled .Values.provisioning.service }}true{{ end }}
 {{- end }}
 
 {{- define "service.meshctlImage" -}}
 {{- $values := .Values -}}
-{{- $image := merge (deepCopy (($values.provisioning).image | default dict)) (dict "repository" "event-mesh/meshctl") -}}
+{{- $image := merge (deepCopy $values.provisioning.image) (dict "repository" "event-mesh/meshctl") -}}
 {{- $_ := set $image "registry" ($image.registry | default ($values.global).imageRegistry | default $values.image.registry) -}}
 {{- /* `cargo xtask image` gives its images one tag. A team's image has a version of its own. */ -}}
 {{- if and (not $image.tag) (hasPrefix "event-mesh/" $values.image.repository) }}{{ $_ := set $image "tag" $values.image.tag }}{{ end -}}
@@ -113,11 +113,6 @@ sync as an install and runs the hooks on the first one too.
 {{- range $part, $content := $contracts -}}
 {{- $_ := set $bundle (printf "%s.json" (ternary (printf "catalogue/%s" $name) $part (eq $part "catalogue"))) (toJson $content) -}}
 {{- end -}}
-{{- if $provisioning.bundle -}}
-{{- $_ := set $files "bundle.json" (toRawJson $bundle) -}}
-{{- else -}}
-{{- /* The values of an earlier release may come with an earlier `meshctl`, which reads only a folder. */ -}}
-{{- range $path, $text := $bundle }}{{ $_ := set $files (print "contracts/" $path) $text }}{{ end -}}
-{{- end -}}
+{{- with $bundle }}{{ $_ := set $files "bundle.json" (toRawJson .) }}{{ end -}}
 {{- toJson $files -}}
 {{- end }}

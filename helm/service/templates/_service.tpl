@@ -85,11 +85,11 @@
 {{- end }}
 
 {{- define "service.serveResources" -}}
-{{ toYaml (ternary .Values.resources .Values.relay.resources (empty (.Values.sidecar).of)) }}
+{{ toYaml (ternary .Values.resources .Values.relay.resources (empty .Values.sidecar.of)) }}
 {{- end }}
 
 {{- define "service.container" -}}
-image: {{ include (ternary "mesh-common.image" "service.sidecarImage" (empty (.Values.sidecar).of)) . | quote }}
+image: {{ include (ternary "mesh-common.image" "service.sidecarImage" (empty .Values.sidecar.of)) . | quote }}
 {{- include "service.sidecarCommand" . }}
 {{ include "service.containerSettings" . }}
 {{- end }}

@@ -1,26 +1,11 @@
 {{/*
 With `sidecar.of`, `image` is a program in another language. The chart's usual containers run the sidecar, and these are added.
-After `helm upgrade --reuse-values` from an older chart there are no values for it.
 */}}
 
-{{/*
-The sidecar's image. Charts before 0.4.0 ran the sidecar from the image of `meshctl`, which can still do that. So unless `sidecar.image`
-says otherwise, two kinds of values stay on it: those that choose a mirror or a version of it, which may have no image `sidecar`, and those
-that `--reuse-values` took from such a chart.
-*/}}
 {{- define "service.sidecarImage" -}}
-{{- $own := .Values.sidecar.image | default dict -}}
-{{- $isChosen := or $own.registry $own.repository $own.tag $own.digest -}}
 {{- $registry := (.Values.global).imageRegistry | default .Values.image.registry -}}
-{{- $default := dict "registry" $registry "repository" "event-mesh/meshctl" "tag" .Chart.AppVersion -}}
-{{- $meshctl := include "service.meshctlImage" . -}}
-{{- $isMeshctlDefault := eq $meshctl (include "mesh-common.image" (dict "Chart" .Chart "Values" (dict "image" $default))) -}}
-{{- if or $isChosen (and $own $isMeshctlDefault) -}}
-{{- $image := merge (deepCopy $own) (dict "repository" "event-mesh/sidecar") $default -}}
-{{ include "mesh-common.image" (dict "Chart" .Chart "Values" (dict "image" $image)) }}
-{{- else -}}
-{{ $meshctl }}
-{{- end -}}
+{{- $default := dict "registry" $registry "repository" "event-mesh/sidecar" "tag" .Chart.AppVersion -}}
+{{ include "mesh-common.image" (dict "Chart" .Chart "Values" (dict "image" (merge (deepCopy .Values.sidecar.image) $default))) }}
 {{- end }}
 
 {{/*
@@ -29,7 +14,7 @@ both accept it. Kubernetes appends each container's own arguments:
 migrate, serve, relay or check.
 */}}
 {{- define "service.sidecarCommand" -}}
-{{- with .Values.relay.of | default (.Values.sidecar).of }}
+{{- with .Values.relay.of | default .Values.sidecar.of }}
 {{- if not $.Values.database.enabled }}
 {{- fail (printf "%s: %s.of needs the database of %s: set database.enabled" $.Chart.Name (ternary "sidecar" "relay" (empty $.Values.relay.of)) .) }}
 {{- end }}
@@ -39,7 +24,7 @@ command: ["/app", "sidecar", {{ quote . }}]
 
 {{/* The variables that make the sidecar deliver. Kubernetes expands `$(NAME)` in a value, and reads `$$` as one `$`. */}}
 {{- define "service.sidecarEnv" -}}
-{{- if (.Values.sidecar).of }}
+{{- if .Values.sidecar.of }}
 {{- if include "service.subscribersMap" . }}
 - name: MESH_SUBSCRIBERS
   value: /etc/mesh/subscribers/subscribers.toml
@@ -58,7 +43,7 @@ command: ["/app", "sidecar", {{ quote . }}]
 
 {{/* The name of the ConfigMap with `subscribers.toml`, if the text is too long for a variable. Linux allows one 128 KiB. */}}
 {{- define "service.subscribersMap" -}}
-{{- if and (.Values.sidecar).of (gt (len .Values.sidecar.subscribers) 100000) -}}
+{{- if and .Values.sidecar.of (gt (len .Values.sidecar.subscribers) 100000) -}}
 {{ include "mesh-common.fullname" . }}-subscribers-{{ sha256sum .Values.sidecar.subscribers | trunc 8 }}
 {{- end }}
 {{- end }}
@@ -81,7 +66,7 @@ command: ["/app", "sidecar", {{ quote . }}]
 
 {{/* `true` if other pods may reach the program. A service in Rust has no other port than that of its API. */}}
 {{- define "service.exposesProgram" -}}
-{{- if and (.Values.sidecar).of .Values.sidecar.expose }}true{{ end }}
+{{- if and .Values.sidecar.of .Values.sidecar.expose }}true{{ end }}
 {{- end }}
 
 {{/* Without signatures, any pod could post events to an exposed program. */}}
@@ -121,7 +106,7 @@ resources:
 
 {{/* The root file system is read-only, and interpreters keep caches. */}}
 {{- define "service.programVolumes" -}}
-{{- if (.Values.sidecar).of }}
+{{- if .Values.sidecar.of }}
 - name: program-tmp
   emptyDir: {}
 {{- end }}
@@ -150,7 +135,7 @@ keep an older build from starting. So `python -m alembic` and `alembic` run thro
 
 {{/* Migrates the program's own tables, after the schema `mesh`. */}}
 {{- define "service.programMigrate" -}}
-{{- if and (.Values.sidecar).of .Values.sidecar.migrate }}
+{{- if and .Values.sidecar.of .Values.sidecar.migrate }}
 {{- $of := dict "root" . "migrates" true }}
 - name: migrate-program
   command: {{ include "service.programMigrateCommand" . }}

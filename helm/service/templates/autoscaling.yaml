@@ -70,6 +70,6 @@ spec:
         useHttps: {{ $keda.useHttps | quote }}
         account: {{ $keda.account | default "$G" | quote }}
         stream: EVT
-        consumer: {{ $keda.durable | default (.Values.provisioning).service | default (include "mesh-common.name" .) | quote }}
+        consumer: {{ $keda.durable | default .Values.provisioning.service | default (include "mesh-common.name" .) | quote }}
         lagThreshold: {{ int64 $keda.lagThreshold | quote }}
 {{- end }}

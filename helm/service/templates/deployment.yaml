@@ -54,7 +54,7 @@ spec:
           resources:
             {{- include "service.serveResources" . | nindent 12 }}
           {{- include "service.mounts" . | nindent 10 }}
-        {{- if (.Values.sidecar).of }}
+        {{- if .Values.sidecar.of }}
         {{- include "service.program" . | nindent 8 }}
         {{- end }}
       {{- include "service.podVolumes" . | nindent 6 }}

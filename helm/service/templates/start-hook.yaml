@@ -37,7 +37,7 @@ spec:
       {{- end }}
       restartPolicy: Never
       {{- $first := include "service.migrations" . }}
-      {{- if (.Values.sidecar).of }}
+      {{- if .Values.sidecar.of }}
       {{- /* With this policy, the program runs beside the next container, and is stopped when that has ended. */}}
       {{- $first = print $first "\n" (include "service.programProcess" .) "\n  restartPolicy: Always" }}
       {{- end }}

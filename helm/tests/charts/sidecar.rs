@@ -92,18 +92,13 @@ fn a_teams_image_has_its_own_tag_while_ours_follows_the_chart() {
 }
 
 #[test]
-fn values_that_chose_an_image_of_meshctl_keep_it_until_they_choose_one_of_the_sidecar() {
+fn the_sidecars_image_is_chosen_apart_from_that_of_meshctl() {
     let digest = format!("sha256:{}", "a".repeat(64));
     let filled = |text: &str| text.replace("VERSION", env!("CARGO_PKG_VERSION")).replace("DIGEST", &digest);
     for (set, expected) in [
         ("global.imageRegistry=all.test", "all.test/event-mesh/sidecar:VERSION"),
-        ("provisioning.image.registry=mirror.test", "mirror.test/event-mesh/meshctl:VERSION"),
-        ("provisioning.image.repository=tools/meshctl", "tools/meshctl:VERSION"),
-        ("provisioning.image.tag=0.3.0", "event-mesh/meshctl:0.3.0"),
-        ("provisioning.image.digest=DIGEST", "event-mesh/meshctl@DIGEST"),
-        ("image.repository=event-mesh/members,image.tag=0.3.0", "event-mesh/meshctl:0.3.0"),
-        // The key is missing after `--reuse-values` from an older chart.
-        ("sidecar.image=null", "event-mesh/meshctl:VERSION"),
+        ("provisioning.image.registry=mirror.test,provisioning.image.tag=0.3.0", "event-mesh/sidecar:VERSION"),
+        ("sidecar.image.registry=mirror.test,sidecar.image.tag=0.3.0", "mirror.test/event-mesh/sidecar:0.3.0"),
         ("provisioning.image.digest=DIGEST,sidecar.image.repository=tools/sidecar", "tools/sidecar:VERSION"),
         ("provisioning.image.tag=0.3.0,sidecar.image.digest=DIGEST", "event-mesh/sidecar@DIGEST"),
     ] {

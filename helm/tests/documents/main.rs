@@ -136,22 +136,9 @@ fn documented_minimum_versions_match_the_supported_ones() {
 fn every_example_is_documented() {
     let page = read("docs/install/own-servers.md").unwrap();
     for entry in fs::read_dir(root().join("helm/examples")).unwrap() {
-        let path = entry.unwrap().path().canonicalize().unwrap();
+        let path = entry.unwrap().path();
         let name = path.file_name().unwrap().to_str().unwrap();
         assert!(page.contains(&format!("\n| `{name}` | ")), "docs/install/own-servers.md does not list {name}");
-    }
-}
-
-/// Released manuals pass these names to Helm, so scripts may do the same.
-#[test]
-fn renamed_examples_are_still_found_under_their_released_names() {
-    for (released, current) in [
-        ("mesh-production", "mesh-existing-nats"),
-        ("service-production", "service-keda"),
-        ("shop-production", "shop-existing-nats"),
-    ] {
-        let [released, current] = [released, current].map(|name| read(&format!("helm/examples/values-{name}.yaml")));
-        assert_eq!(released.unwrap(), current.unwrap());
     }
 }
 

@@ -63,7 +63,7 @@ async fn the_settings_of_a_release_lead_explore_to_the_same_endings() {
     for archive in archives("exploration.tar.gz") {
         let project = project_of(&[("payouts", env!("CARGO_BIN_EXE_payouts"))], "");
         let mut settings: Value = read(&archive, "explore.json").parse().unwrap();
-        // One service runs, and the first release could not waive the checks that need the others.
+        // One service runs, and the oldest settings do not waive the checks that need the others.
         if settings.get("waive").is_none() {
             settings["thorough"] = false.into();
         }

@@ -1,1 +1,0 @@
-values-mesh-existing-nats.yaml

@@ -1,1 +1,0 @@
-values-shop-existing-nats.yaml
