@@ -70,16 +70,21 @@ $$;
 comment on function mesh.record_rows is 'Stores the rows that the claimed delivery or request with this seed has found and left';
 
 -- `finding` is from `mesh.find_rows`. `published` lists the bodies of the handler's events, and is null outside its transaction.
--- A later attempt replaces the record of one that failed. No password is copied, nor its hash.
+-- A later attempt replaces the record of one that failed.
 create or replace function mesh.store_rows(event_id uuid, handler text, finding jsonb, published text) returns void language plpgsql as $$
 declare
-    by_table constant jsonb := case when published is null then finding -> 'by_table' else mesh.add_writes(finding, published) end;
-    password constant text := E'("[^"\\\\]*(?:password|passwd|passphrase|pwd)(?:.?hash|.?digest)?": )"(?:[^"\\\\]|\\\\.)*"';
+    by_table jsonb := case when published is null then finding -> 'by_table' else mesh.add_writes(finding, published) end;
+    events   jsonb := coalesce(published::jsonb, '[]');
 begin
     -- The handler may have switched to a role of its own.
     if by_table <> '{}' and has_table_privilege('mesh.found_rows', 'update') then
+        -- The input of a delivery is an event. That of a request is not, and its secrets are stored nowhere.
+        if published is null or exists (select from mesh.inbox i where i.event_id = store_rows.event_id and i.subscriber = handler) then
+            events := events || (finding -> 'input');
+        end if;
+        by_table := (select jsonb_object_agg(key, mesh.without_secrets(value, null, events)) from jsonb_each(by_table));
         insert into mesh.found_rows as stored (event_id, handler, tables, snapshot_start, snapshot_end, started_at)
-        values (event_id, handler, regexp_replace(by_table::text, password, E'\\1"redacted"', 'gi'), (finding ->> 'snapshot')::pg_snapshot,
+        values (event_id, handler, by_table::text, (finding ->> 'snapshot')::pg_snapshot,
                 case when published is not null then pg_current_snapshot() end, (finding ->> 'at')::timestamptz)
         on conflict on constraint found_rows_pkey do update
         set tables = excluded.tables, transaction_id = excluded.transaction_id, snapshot_start = excluded.snapshot_start,

@@ -18,7 +18,7 @@ pub use restock::Restock;
 /// The bearer token required to change the stock. If it is not set, these routes are open to all.
 #[must_use]
 pub fn token() -> BearerToken {
-    BearerToken::from_environment("INVENTORY_API_TOKEN")
+    BearerToken::from_environment("INVENTORY_API_TOKEN").optional()
 }
 
 /// The routes of this service.

@@ -18,7 +18,7 @@ pub use open_account::OpenAccount;
 /// The bearer token required to open accounts and make deposits. If it is not set, these routes are open to all.
 #[must_use]
 pub fn token() -> BearerToken {
-    BearerToken::from_environment("PAYMENTS_API_TOKEN")
+    BearerToken::from_environment("PAYMENTS_API_TOKEN").optional()
 }
 
 /// The routes of this service.

@@ -50,7 +50,7 @@ pub trait Timer: Send + Sync + 'static {
 
     /// Does one unit of due work in the transaction, which is committed when this returns `Ok`.
     ///
-    /// Before it publishes, a tick calls [`Tx::continue_flow`] with a cause that no earlier tick has used.
+    /// Before it publishes, a tick calls [`Tx::continue_flow`] with a cause that no earlier tick has used. Otherwise it fails.
     fn tick(&self, tx: &mut Tx) -> impl Future<Output = Result<Progress, Failure>> + Send;
 }
 
@@ -117,7 +117,12 @@ pub(crate) async fn tick<T: Timer>(
     let Some(mut tx) = begin_tick(&pool, &context, T::NAME, context.clock.draw_id()).await? else {
         return Ok(Progress::Idle);
     };
-    match timer.tick(&mut tx).await {
+    let ticked = async {
+        let progress = timer.tick(&mut tx).await?;
+        tx.refuse_reused_cause().await?;
+        Ok(progress)
+    };
+    match ticked.await {
         Ok(progress) => {
             tx.commit().await?;
             Ok(progress)

@@ -19,8 +19,9 @@ const TOKEN_LENGTH_MIN: usize = 16;
 #[derive(Debug, Clone)]
 pub struct BearerToken {
     pub(super) variable: &'static str,
-    /// Digests, so that neither logs nor comparison timing leak a token. `None` allows every request.
+    /// Digests, so that neither logs nor comparison timing leak a token. `None` if the variable is not set.
     digests: Option<Arc<[[u8; 32]]>>,
+    pub(super) is_optional: bool,
 }
 
 impl BearerToken {
@@ -30,8 +31,8 @@ impl BearerToken {
         Self::new(variable, std::env::var_os(variable).map(|value| value.to_string_lossy().into_owned()).as_deref())
     }
 
-    /// Parses the value of `variable`: one token, or several separated by commas during a rotation. Without a value, every
-    /// request is allowed. With an invalid value, none is, and [`check`](Self::check) reports why.
+    /// Parses the value of `variable`: one token, or several separated by commas during a rotation. Without a valid value,
+    /// every request is refused, and [`check`](Self::check) reports why.
     #[must_use]
     pub fn new(variable: &'static str, value: Option<&str>) -> Self {
         let digests = value.map(|value| {
@@ -41,15 +42,21 @@ impl BearerToken {
                 |token: &str| token.len() >= TOKEN_LENGTH_MIN && token.bytes().all(|byte| byte.is_ascii_graphic());
             tokens.map(|token| is_usable(token).then(|| digest(token))).collect::<Option<_>>().unwrap_or_default()
         });
-        Self { variable, digests }
+        Self { variable, digests, is_optional: false }
+    }
+
+    /// Allows every request if the variable is not set, as in a demo.
+    #[must_use]
+    pub fn optional(self) -> Self {
+        Self { is_optional: true, ..self }
     }
 
     /// Validates the configured value. Call it at start-up.
     ///
     /// # Errors
-    /// When the variable is set but empty, or is not a valid token.
+    /// When the variable is not a valid token, or is missing and not [optional](Self::optional).
     pub fn check(&self) -> Result<(), ConfigError> {
-        if self.digests.as_ref().is_none_or(|digests| !digests.is_empty()) {
+        if self.digests.as_ref().map_or(self.is_optional, |digests| !digests.is_empty()) {
             return Ok(());
         }
         let problem =
@@ -63,7 +70,7 @@ impl BearerToken {
     }
 
     fn admits(&self, headers: &HeaderMap) -> bool {
-        let Some(digests) = &self.digests else { return true };
+        let Some(digests) = &self.digests else { return self.is_optional };
         let shown = headers.get(header::AUTHORIZATION).and_then(|value| value.to_str().ok()?.split_once(' '));
         shown.is_some_and(|(scheme, token)| {
             scheme.eq_ignore_ascii_case("bearer") && digests.contains(&digest(token.trim()))
@@ -103,8 +110,20 @@ mod tests {
         }
         for shown in [OLD.to_owned(), format!("Basic {OLD}"), format!("Bearer {OLD}0"), "Bearer ".to_owned()] {
             assert!(!admits(Some(&both), &shown), "{shown}");
-            assert!(admits(None, &shown));
         }
+    }
+
+    #[test]
+    fn a_missing_token_setting_rejects_every_request_unless_it_is_optional() {
+        let missing = BearerToken::new("TOKEN", None);
+        assert_eq!(missing.check().unwrap_err().variable, "TOKEN");
+        assert!(!missing.admits(&HeaderMap::new()));
+        assert!(!admits(None, &format!("Bearer {OLD}")));
+
+        let optional = missing.optional();
+        optional.check().unwrap();
+        assert!(optional.admits(&HeaderMap::new()));
+        assert!(!BearerToken::new("TOKEN", Some(OLD)).optional().admits(&HeaderMap::new()));
     }
 
     #[test]

@@ -55,7 +55,8 @@ pub fn openapi(mut api: OpenApi, token: Option<&BearerToken>) -> Value {
     Document::schemas(&mut schemas);
     components.schemas.extend(schemas);
     if let Some(token) = token {
-        let description = format!("A token from {}. Required if that variable is set.", token.variable);
+        let condition = if token.is_optional { " Required if that variable is set." } else { "" };
+        let description = format!("A token from {}.{condition}", token.variable);
         let scheme = HttpBuilder::new().scheme(HttpAuthScheme::Bearer).description(Some(description));
         components.add_security_scheme("token", SecurityScheme::Http(scheme.build()));
     }

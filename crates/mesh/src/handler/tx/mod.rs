@@ -11,6 +11,7 @@ mod links;
 mod origin;
 pub(crate) mod publisher;
 mod repeat;
+mod reused_cause;
 pub(crate) mod scheduling;
 mod shared;
 pub(crate) mod untyped;
@@ -83,6 +84,8 @@ pub struct Tx {
     staged: Vec<StagedEvent>,
     /// The number of events staged by earlier handlers of a shared transaction.
     staged_before: usize,
+    /// The id and the key of each event that was scheduled.
+    scheduled: Vec<(Uuid, String)>,
     /// The number of events that the current handler has published, by id seed. Dual-published versions count as one event.
     told: HashMap<Uuid, u32>,
     /// The names of the compensations to count if the transaction commits.
@@ -126,6 +129,7 @@ impl Tx {
             trace: crate::base::telemetry::trace::current_context(),
             staged: Vec::new(),
             staged_before: 0,
+            scheduled: Vec::new(),
             told: HashMap::new(),
             compensations: Vec::new(),
             clean_up: None,
@@ -139,7 +143,7 @@ impl Tx {
     /// its cause, and a request calls [`Tx::continue_flow_of`]. Call it before [`Tx::publish`] and [`Tx::derive_id`].
     ///
     /// Ids are derived from the cause. A timer that publishes in a flow more than once must pass the event that it published
-    /// last: a second event with the same cause is treated as a duplicate of the first.
+    /// last. With a cause that it has used before, the tick fails.
     ///
     /// The events get the flow's context, which [`Tx::context`] does not show.
     pub fn continue_flow(&mut self, cause: Cause) {

@@ -70,6 +70,7 @@ impl Tx {
         let (id, waiting) = stage(&self.context, event, &lineage)?;
         let due = self.counted_from_start(due);
         // Insert now instead of at the commit, so that a later cancellation in this transaction finds the row.
+        self.scheduled.push((id, waiting.metadata.key.clone()));
         schedule::insert(self, waiting, due).await?;
         self.keep(Vec::new(), self.origin.seed());
         Ok(id)

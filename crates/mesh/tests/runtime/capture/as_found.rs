@@ -1,5 +1,7 @@
 //! A flow is replayed on the rows that its handlers found, whatever has become of them since.
 
+use std::path::Path;
+
 use mesh::prelude::*;
 use mesh::testing::TestBed;
 use mesh::{BatchSubscriber, Table};
@@ -9,11 +11,13 @@ use uuid::Uuid;
 
 use super::{capture, replay_on};
 use crate::probe::{Answered, Opened, SERVICE, service};
-use crate::world::{World, execute};
+use crate::world::{World, database, execute};
 
 const TABLES: &str = "
     create table account (n integer primary key, owner text not null, balance integer not null, price integer not null,
-                          password_hash text default 'hush');
+                          password_hash text default 'hush', otp char(4) default 'hush',
+                          api_key uuid unique default '11111111-2222-4333-8444-555555555555',
+                          settings jsonb default '{"credentials": ["hush, and long enough for a hash"]}');
     create table purchase (number serial primary key, id uuid not null unique);";
 
 /// Takes this fee from an account, and inserts a row whose key is only in its event.
@@ -98,7 +102,7 @@ async fn a_wrong_decision_from_an_old_balance_replays_and_its_fix_is_not_undone(
     let burst = futures_util::future::join_all((0..12).map(|_| buy(running.address()))).await;
     world.until_count("select count(*) from mesh.outbox_sent", 27).await;
 
-    assert_eq!(world.count("select count(*) from mesh.found_rows where tables ~ 'hush'").await, 0);
+    assert_eq!(world.count("select count(*) from mesh.found_rows where tables ~ 'hush|11111111-2222'").await, 0);
 
     let pseudonyms = Pseudonyms::new([7; 32], ["owner".to_owned()]);
     let mut flows = Vec::new();
@@ -115,4 +119,23 @@ async fn a_wrong_decision_from_an_old_balance_replays_and_its_fix_is_not_undone(
     let reports = replay(7, &flows[..2]).await;
     assert!(reports[0].contains("captured: 60\n  replayed: 63"), "{reports:?}");
     assert!(reports[1].contains("would be -5\n  replayed: handled"), "{reports:?}");
+}
+
+#[tokio::test]
+async fn the_record_knows_a_secret_as_a_capture_does_and_keeps_one_that_an_event_has() {
+    let database = database().await;
+    let cases = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../libraries/secret-cases.json");
+    let mut cases: Value = serde_json::from_slice(&std::fs::read(cases).unwrap()).unwrap();
+    let names: Vec<(String, String)> = serde_json::from_value(cases["names"].take()).unwrap();
+    for (name, is_secret) in names {
+        let record = sqlx::query_scalar("select mesh.without_secrets($1, null, $2)");
+        let record = record.bind(json!({ &name: ["hush", "told"] })).bind(json!([{ "any": "told" }]));
+        let recorded: Value = record.fetch_one(database.pool()).await.unwrap();
+        let expected = match is_secret.as_str() {
+            "never" => json!(["hush", "told"]),
+            "unless personal" => json!(["0000", "told"]),
+            _ => json!(["redacted", "redacted"]),
+        };
+        assert_eq!(recorded[&name], expected, "{name}");
+    }
 }
