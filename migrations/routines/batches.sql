@@ -1,5 +1,23 @@
 -- Keeps apart the handlers that share a transaction, in the runtime and in a library.
 
+create or replace function mesh.begin_batch() returns text language plpgsql as $$
+declare
+    tickets constant text[] := pg_catalog.string_to_array(pg_catalog.current_setting('mesh.deliveries'), pg_catalog.chr(10));
+    first   constant jsonb := (pg_catalog.array_remove(tickets, 'false'))[1];
+    reason  text;
+begin
+    -- A handler that waits for a lock holds up the others. It waits without this limit when it runs alone.
+    set local lock_timeout = '100ms';
+    -- A later member could otherwise heal a violation, with which an earlier one would have failed alone.
+    set constraints all immediate;
+    reason := mesh.why_not_plain();
+    return pg_catalog.json_build_object(
+        'not_plain', reason, 'within_ms', first -> 'batch',
+        'states', case when first ? 'step' and reason is null then mesh.lock_sagas(tickets::jsonb[]) end);
+end
+$$;
+comment on function mesh.begin_batch() is 'Prepares the claimed batch for its handlers, and locks the states of its steps';
+
 -- It has no settings of its own, because the survey would take them for the caller's.
 create or replace function mesh.begin_batch(wants_survey text) returns text language plpgsql as $$
 declare
@@ -14,7 +32,7 @@ begin
                                         'states', case when first ? 'step' then mesh.lock_sagas(tickets::jsonb[]) end);
 end
 $$;
-comment on function mesh.begin_batch is 'Prepares the claimed batch for its handlers, and locks the states of its steps';
+comment on function mesh.begin_batch(text) is 'Prepares the claimed batch for its handlers, and locks the states of its steps';
 
 -- It has no `search_path` of its own, because it reads the caller's.
 create or replace function mesh.survey_session() returns text language plpgsql as $$
@@ -133,15 +151,6 @@ begin
        and not exists (select from pg_catalog.pg_proc
                        where oid >= 16384 and pronamespace <> 'mesh'::regnamespace and prolang not in (12, 13))
        and not exists (select from pg_catalog.pg_attrdef where adbin::text like '%:funcid 2078 %');
-end
-$$;
-
--- Stops the commit of a shared transaction that relied on a plain schema, if a migration has changed that.
-create or replace function mesh.confirm_plain_schema() returns void language plpgsql as $$
-begin
-    if not mesh.has_plain_schema() then
-        raise 'the schema has a new function or deferrable constraint, so the shared transaction is repeated';
-    end if;
 end
 $$;
 

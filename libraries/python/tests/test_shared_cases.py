@@ -18,6 +18,7 @@ from sagamesh._credentials import digest
 from sagamesh._durations import duration_of
 from sagamesh._failures import is_busy
 from sagamesh._flows import describe_flow
+from sagamesh._plain import why_not_plain
 from sagamesh._probe import Probe
 from sagamesh._record import Received, encode_record
 from sagamesh._redaction import for_log, without_secrets
@@ -26,7 +27,6 @@ from sagamesh._savepoints import _split
 from sagamesh._secrets import Secrets
 from sagamesh._sharing import Sharing
 from sagamesh._sql import tokens
-from sagamesh._statements import is_plain
 from sagamesh.testing import _server
 from shop import Ordered, Stocked, until
 
@@ -43,7 +43,9 @@ def each_case(file: str, group: str) -> pytest.MarkDecorator:
 
 def test_plain_statements() -> None:
     cases = read("plain-statements.json")
-    assert list(filter(is_plain, cases["plain"] + cases["not_plain"])) == cases["plain"]
+    for case in [{"reason": None, "statements": cases["plain"]}, *cases["not_plain"]]:
+        for text in case["statements"]:
+            assert why_not_plain(text) == case["reason"], text
 
 
 @each_case("duration-cases.json", "texts")

@@ -8,7 +8,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import pg from "pg";
 import { z } from "zod";
 
-import { isPlain } from "../src/batch/plain.ts";
+import { whyNotPlain } from "../src/batch/plain.ts";
 import { Sharing, type Run, type Sample } from "../src/batch/sharing.ts";
 import { terminate, transactionName } from "../src/connection/backends.ts";
 import type { Pool } from "../src/connection/driver.ts";
@@ -47,7 +47,7 @@ interface Request {
 
 interface Files {
   "flow-cases.json": { deadlines: { within_ms: number; within_seconds: number }[] };
-  "plain-statements.json": { plain: string[]; not_plain: string[] };
+  "plain-statements.json": { plain: string[]; not_plain: { reason: string; statements: string[] }[] };
   "record-cases.json": { usual: Request; cases: (Partial<Request> & { name: string; stored: object | null })[] };
   "redaction-cases.json": {
     secrets: { name: string; text: string; variables?: Record<string, string>; expected: string }[];
@@ -77,7 +77,9 @@ function read<Name extends keyof Files>(name: Name): Files[Name] {
 
 await test("plain statements", () => {
   const cases = read("plain-statements.json");
-  assert.deepEqual([...cases.plain, ...cases.not_plain].filter(isPlain), cases.plain);
+  for (const { reason, statements } of [{ reason: undefined, statements: cases.plain }, ...cases.not_plain]) {
+    for (const text of statements) assert.equal(whyNotPlain(text), reason, text);
+  }
 });
 
 await test("an error loses its secrets, and in a log the values that the handler was given", () => {

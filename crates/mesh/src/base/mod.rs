@@ -19,6 +19,7 @@ pub(crate) mod ops;
 pub(crate) mod panics;
 pub(crate) mod patience;
 pub(crate) mod pending;
+pub(crate) mod plain;
 pub(crate) mod recorded_tables;
 pub(crate) mod redaction;
 #[cfg(test)]

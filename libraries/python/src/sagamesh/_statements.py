@@ -2,17 +2,9 @@
 
 import re
 from functools import lru_cache
-from itertools import dropwhile
 
-from ._sql import tokens
+from ._plain import why_not_plain
 
-_COMMANDS = {"select", "insert", "update", "delete", "merge", "with", "values", "table", "savepoint", "release"}
-# A second statement, or a way to the settings or a temporary table. A word in a string or a comment counts too.
-_SUSPECT = re.compile(
-    r"\b(?:set_config|pg_settings|temp|temporary|pg_temp\w*|mesh(?!\.(?:read_saga|find_rows|record_rows)\b))\b"
-    r"|u&|_to_xml|;(?!\s*\Z)",
-    re.ASCII,
-)
 # The comment that a tracer appends. It may name the route `/mesh/`, and its characters cannot spell a statement.
 _TRACE_COMMENT = re.compile(r" /\*\w+='[\w%./~-]*'(?:,\w+='[\w%./~-]*')*\*/(?=;?\Z)", re.ASCII)
 # A longer text usually holds its values, and does not come again.
@@ -52,10 +44,7 @@ class Statements:
 
 def is_plain(text: str) -> bool:
     """Whether the statement `text` cannot change its session by itself. In doubt it is not plain."""
-    rest = dropwhile("(".__eq__, tokens(text))
-    command = next(rest, None)
-    is_known = next(rest, None) == "to" if command == "rollback" else command in _COMMANDS
-    return is_known and not _SUSPECT.search(text.lower())
+    return why_not_plain(text) is None
 
 
 _is_plain_cached = lru_cache(1024)(is_plain)

@@ -7,7 +7,7 @@ import type { Effect, Emitter } from "../effects.ts";
 import type { ReplyData } from "../reply.ts";
 import type { Claim, Open } from "../tx.ts";
 import { inOwnContext } from "./context.ts";
-import { isPlain } from "./plain.ts";
+import { whyNotPlain } from "./plain.ts";
 import { Room } from "./room.ts";
 
 /**
@@ -127,7 +127,7 @@ export async function runBatch<Db>({ database, db }: Open<Db>, batch: Batch<Db>)
 function observe<Db>(session: Session<Db>, isSchemaPlain: boolean): Observed {
   const observed = { mayHaveChangedSession: false, mayHaveSubtransactions: false };
   session.onStatement = (text) => {
-    const isOpaque = !isSchemaPlain || text === undefined || !isPlain(text);
+    const isOpaque = !isSchemaPlain || text === undefined || whyNotPlain(text) !== undefined;
     observed.mayHaveChangedSession ||= isOpaque;
     observed.mayHaveSubtransactions ||= isOpaque || /\bsavepoint\b/i.test(text);
   };

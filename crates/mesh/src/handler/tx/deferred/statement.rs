@@ -87,23 +87,6 @@ fn is_in_word(character: char) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::shared_cases;
-
-    #[test]
-    fn the_same_statements_are_plain_as_in_the_libraries() {
-        for (list, is_plain) in [("plain", true), ("not_plain", false)] {
-            for sql in shared_cases::read::<String>("plain-statements.json", list) {
-                // Only writes are held back, so a query is tried as the source of one.
-                if sql.starts_with("select ") {
-                    assert_eq!(is_plain_write(&format!("insert into t {sql}")), is_plain, "{sql}");
-                } else if is_plain {
-                    assert!(!may_change_session(&sql.to_ascii_lowercase()), "{sql}");
-                } else {
-                    assert!(!is_plain_write(&sql), "{sql}");
-                }
-            }
-        }
-    }
 
     #[test]
     fn only_a_single_write_that_leaves_the_session_alone_is_held_back() {
