@@ -13,7 +13,7 @@ async fn reserve(tx: &mut Tx, event: OrderPaid) -> Result<Handled, Failure> {
     if *DEFERS {
         tx.defer(RESERVE).bind(order_id).bind(sku).bind(i64::from(quantity)).await?;
     } else {
-        sqlx::query(RESERVE).bind(order_id).bind(sku).bind(i64::from(quantity)).execute(&mut **tx).await?;
+        sqlx::query(RESERVE).bind(order_id).bind(sku).bind(i64::from(quantity)).execute(&mut *tx).await?;
     }
     tx.publish(&StockReserved { order_id })?;
     Ok(Handled::Effect)

@@ -42,7 +42,7 @@ impl Operation for Place {
             place.bind(i64::from(total)).bind(Json([&line])).await?;
         } else {
             let place = sqlx::query(PLACE).bind(order_id).bind(customer_id).bind(currency);
-            place.bind(i64::from(total)).bind(Json([&line])).execute(&mut **tx).await?;
+            place.bind(i64::from(total)).bind(Json([&line])).execute(&mut *tx).await?;
         }
         let placed = OrderPlaced { order_id, customer_id, total, sku: line.sku, quantity: line.quantity };
         tx.publish(&placed)?;
@@ -55,7 +55,7 @@ async fn confirm(tx: &mut Tx, event: StockReserved) -> Result<Handled, Failure> 
     if *DEFERS {
         tx.defer(CONFIRM).bind(event.order_id).await?;
     } else {
-        sqlx::query(CONFIRM).bind(event.order_id).execute(&mut **tx).await?;
+        sqlx::query(CONFIRM).bind(event.order_id).execute(&mut *tx).await?;
     }
     Ok(Handled::Effect)
 }

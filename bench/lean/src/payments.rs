@@ -13,7 +13,7 @@ async fn charge(tx: &mut Tx, event: OrderPlaced) -> Result<Handled, Failure> {
     if *DEFERS {
         tx.defer(CHARGE).bind(order_id).bind(customer_id).bind(i64::from(total)).await?;
     } else {
-        sqlx::query(CHARGE).bind(order_id).bind(customer_id).bind(i64::from(total)).execute(&mut **tx).await?;
+        sqlx::query(CHARGE).bind(order_id).bind(customer_id).bind(i64::from(total)).execute(&mut *tx).await?;
     }
     tx.publish(&OrderPaid { order_id, sku, quantity })?;
     Ok(Handled::Effect)

@@ -31,7 +31,7 @@
 //!
 //! #[subscriber("book-flight", publishes![FlightBooked])]
 //! async fn book_flight(tx: &mut Tx, event: TripRequested) -> Result<Handled, Failure> {
-//!     sqlx::query("insert into booking (trip_id) values ($1)").bind(event.trip_id).execute(&mut **tx).await?;
+//!     sqlx::query("insert into booking (trip_id) values ($1)").bind(event.trip_id).execute(&mut *tx).await?;
 //!     tx.publish(&FlightBooked { trip_id: event.trip_id })?;
 //!     Ok(Handled::Effect)
 //! }
@@ -225,7 +225,7 @@ pub mod derived {
 /// }
 ///
 /// async fn note_ticket(tx: &mut Tx, event: TripRequested, ticket: String) -> Result<Handled, Failure> {
-///     sqlx::query("insert into ticket values ($1, $2)").bind(event.trip_id).bind(ticket).execute(&mut **tx).await?;
+///     sqlx::query("insert into ticket values ($1, $2)").bind(event.trip_id).bind(ticket).execute(&mut *tx).await?;
 ///     Ok(Handled::Effect)
 /// }
 ///
@@ -344,7 +344,7 @@ pub use contracts_derive::saga;
 ///
 /// #[subscriber("note-trip", publishes![], shares_transactions = false)]
 /// async fn note_trip(tx: &mut Tx, received: Received<TripRequested>) -> Result<Handled, Failure> {
-///     sqlx::query("insert into note (event_id) values ($1)").bind(received.metadata.id).execute(&mut **tx).await?;
+///     sqlx::query("insert into note (event_id) values ($1)").bind(received.metadata.id).execute(&mut *tx).await?;
 ///     Ok(Handled::Effect)
 /// }
 ///

@@ -47,7 +47,7 @@ async fn cancel(tx: &mut Tx, booking_id: Uuid) -> Result<Handled, Failure> {
 async fn decide(tx: &mut Tx, booking_id: Uuid, state: &str) -> sqlx::Result<Option<u32>> {
     let update =
         sqlx::query_scalar("update booking set state = $2 where id = $1 and state = 'pending' returning cents");
-    let cents: Option<i32> = update.bind(booking_id).bind(state).fetch_optional(&mut **tx).await?;
+    let cents: Option<i32> = update.bind(booking_id).bind(state).fetch_optional(&mut *tx).await?;
     tx.cancel_scheduled::<BookingExpired>(&booking_id.to_string()).await?;
     Ok(cents.map(i32::unsigned_abs))
 }

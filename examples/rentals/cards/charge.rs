@@ -47,5 +47,5 @@ async fn store_charge(tx: &mut Tx, booking_id: Uuid, charge: &str) -> sqlx::Resu
         "insert into payment (booking_id, charge) values ($1, $2)
          on conflict (booking_id) do update set charge = excluded.charge returning is_cancelled",
     );
-    Ok(Payment { is_cancelled: upsert.bind(booking_id).bind(charge).fetch_one(&mut **tx).await? })
+    Ok(Payment { is_cancelled: upsert.bind(booking_id).bind(charge).fetch_one(&mut *tx).await? })
 }

@@ -12,7 +12,7 @@ pub(crate) async fn note_cancellation(tx: &mut Tx, event: BookingCancelled) -> R
         "insert into payment (booking_id, is_cancelled) values ($1, true)
          on conflict (booking_id) do update set is_cancelled = true returning charge",
     );
-    if let Some(charge) = upsert.bind(booking_id).fetch_one(&mut **tx).await? {
+    if let Some(charge) = upsert.bind(booking_id).fetch_one(&mut *tx).await? {
         tx.publish(&RefundRequested { booking_id, charge })?;
     }
     Ok(Handled::Effect)
@@ -26,7 +26,7 @@ pub(crate) async fn refund_card(gateway: &Gateway, call: Call, event: &RefundReq
 async fn note_refund(tx: &mut Tx, event: RefundRequested, (): ()) -> Result<Handled, Failure> {
     let booking_id = event.booking_id;
     let update = sqlx::query("update payment set is_refunded = true where booking_id = $1");
-    update.bind(booking_id).execute(&mut **tx).await?;
+    update.bind(booking_id).execute(&mut *tx).await?;
     tx.publish(&CardRefunded { booking_id })?;
     Ok(Handled::Compensated("refund"))
 }

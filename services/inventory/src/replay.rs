@@ -18,21 +18,21 @@ impl Replay for Levels {
         let Some(OrderCreated { order_id, lines, .. }) = flow.iter().find_map(StoredEvent::decode) else {
             return Ok(None);
         };
-        if let Some(seen) = reservations::stock_seen(db, order_id).await? {
+        if let Some(seen) = reservations::stock_seen(&mut *db, order_id).await? {
             return Ok(Some(seen));
         }
         ensure!(!flow.iter().any(is_decided_by_the_stock), "an earlier release did not record the stock");
         // No handler has read the stock for this order yet, so export the current levels, which it would read next.
         let mut levels = Vec::new();
         for line in &lines {
-            levels.extend(stock::find(db, &line.sku).await?.as_ref().map(Level::from));
+            levels.extend(stock::find(&mut *db, &line.sku).await?.as_ref().map(Level::from));
         }
         Ok(Some(levels))
     }
 
     async fn import(&self, db: &mut PgConnection, levels: Vec<Level>) -> anyhow::Result<()> {
         for level in &levels {
-            stock::overwrite(db, level).await?;
+            stock::overwrite(&mut *db, level).await?;
         }
         Ok(())
     }

@@ -35,7 +35,7 @@ impl Timer for OrderDeadline {
 
     async fn tick(&self, tx: &mut Tx) -> Result<Progress, Failure> {
         let failed: Vec<Uuid> = self.failed().orders.iter().copied().collect();
-        let Some(flow) = store::lock_overdue(tx, &failed).await? else {
+        let Some(flow) = store::lock_overdue(&mut *tx, &failed).await? else {
             self.failed().rest();
             return Ok(Progress::Idle);
         };
@@ -73,7 +73,7 @@ pub(crate) async fn end(tx: &mut Tx, flow: &OverdueFlow) -> Result<(), Failure> 
             Verdict::Compensated(COMPENSATION)
         }
         Settlement::Kept(order, kept) => {
-            store::close_flow(tx, &order).await?;
+            store::close_flow(&mut *tx, &order).await?;
             Verdict::NoEffect(kept.as_str())
         }
         Settlement::Confirmed | Settlement::Unknown(_) => {
@@ -98,7 +98,7 @@ impl Timer for WatchOverdueFlows {
     const NAME: &'static str = "watch-overdue-flows";
 
     async fn tick(&self, tx: &mut Tx) -> Result<Progress, Failure> {
-        let overdue = store::count_overdue(tx).await?;
+        let overdue = store::count_overdue(&mut *tx).await?;
         metrics::stuck_flows(u64::try_from(overdue).unwrap_or(0));
         Ok(Progress::Idle)
     }

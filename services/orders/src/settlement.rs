@@ -26,17 +26,17 @@ pub(crate) enum Settlement {
 
 /// Applies `input` to an order, as decided by [`on`].
 pub(crate) async fn settle(tx: &mut Tx, order_id: Uuid, input: Input) -> anyhow::Result<Settlement> {
-    let order = store::lock(tx, order_id).await?;
+    let order = store::lock(&mut *tx, order_id).await?;
     let decision = on(order.as_ref().map(|order| &order.status), input);
     let time = tx.original_time();
     match (order, decision) {
         (Some(order), Decision::Confirm) => {
-            store::settle_at(tx, order, Status::Confirmed, time).await?;
+            store::settle_at(&mut *tx, order, Status::Confirmed, time).await?;
             tx.publish(&OrderConfirmed { order_id })?;
             Ok(Settlement::Confirmed)
         }
         (Some(order), Decision::Cancel(reason)) => {
-            let order = store::settle_at(tx, order, Status::Cancelled(reason.clone()), time).await?;
+            let order = store::settle_at(&mut *tx, order, Status::Cancelled(reason.clone()), time).await?;
             tx.publish(&OrderCancelled { order_id, reason })?;
             Ok(Settlement::Cancelled(order))
         }

@@ -1,4 +1,4 @@
-//! The SQL of this service. Functions take a connection, so that callers can run them inside a transaction.
+//! The SQL of this service. Functions take an executor, so that callers can run them inside a transaction.
 
 mod flow;
 mod list;
@@ -7,7 +7,7 @@ mod row;
 use std::time::Duration;
 
 use envelope::Timestamp;
-use sqlx::PgConnection;
+use sqlx::PgExecutor;
 use sqlx::types::Json;
 use uuid::Uuid;
 
@@ -24,7 +24,7 @@ pub use list::{Filter, list};
 /// # Errors
 /// When the statement fails.
 pub async fn insert(
-    connection: &mut PgConnection,
+    connection: impl PgExecutor<'_>,
     order_id: Uuid,
     placement: Placement,
     created_event_id: Uuid,
@@ -35,7 +35,7 @@ pub async fn insert(
 
 /// Like [`insert`], but `time`, if given, is the creation time from which the deadline counts.
 pub(crate) async fn insert_at(
-    connection: &mut PgConnection,
+    connection: impl PgExecutor<'_>,
     order_id: Uuid,
     placement: Placement,
     created_event_id: Uuid,
@@ -82,7 +82,7 @@ pub(crate) async fn insert_at(
 ///
 /// # Errors
 /// When the statement fails or the row is not a valid order.
-pub async fn find(connection: &mut PgConnection, order_id: Uuid) -> sqlx::Result<Option<Order>> {
+pub async fn find(connection: impl PgExecutor<'_>, order_id: Uuid) -> sqlx::Result<Option<Order>> {
     let row = select_orders!("where order_id = $1", order_id).fetch_optional(connection).await?;
     row.map(OrderRow::into_order).transpose()
 }
@@ -91,7 +91,7 @@ pub async fn find(connection: &mut PgConnection, order_id: Uuid) -> sqlx::Result
 ///
 /// # Errors
 /// When the statement fails or the row is not a valid order.
-pub async fn lock(connection: &mut PgConnection, order_id: Uuid) -> sqlx::Result<Option<Order>> {
+pub async fn lock(connection: impl PgExecutor<'_>, order_id: Uuid) -> sqlx::Result<Option<Order>> {
     let row = select_orders!("where order_id = $1 for update", order_id).fetch_optional(connection).await?;
     row.map(OrderRow::into_order).transpose()
 }
@@ -100,13 +100,13 @@ pub async fn lock(connection: &mut PgConnection, order_id: Uuid) -> sqlx::Result
 ///
 /// # Errors
 /// When the statement fails; [`sqlx::Error::RowNotFound`] when the order is not pending any more.
-pub async fn settle(connection: &mut PgConnection, order: Order, status: Status) -> sqlx::Result<Order> {
+pub async fn settle(connection: impl PgExecutor<'_>, order: Order, status: Status) -> sqlx::Result<Order> {
     settle_at(connection, order, status, None).await
 }
 
 /// Like [`settle`], but `time`, if given, is recorded as the time at which the order ended.
 pub(crate) async fn settle_at(
-    connection: &mut PgConnection,
+    connection: impl PgExecutor<'_>,
     order: Order,
     status: Status,
     time: Option<Timestamp>,

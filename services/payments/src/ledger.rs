@@ -5,7 +5,7 @@
 mod entries;
 mod snapshot;
 
-use sqlx::PgConnection;
+use sqlx::PgExecutor;
 use uuid::Uuid;
 
 use crate::domain::{Account, Entry, LedgerError};
@@ -17,9 +17,12 @@ pub use entries::{Recorded, entries};
 ///
 /// # Errors
 /// When a statement fails or the stored entries are not a valid sequence.
-pub async fn load(connection: &mut PgConnection, customer_id: Uuid) -> sqlx::Result<Option<Account>> {
+pub async fn load<C>(connection: &mut C, customer_id: Uuid) -> sqlx::Result<Option<Account>>
+where
+    for<'c> &'c mut C: PgExecutor<'c>,
+{
     let stream_id = stream_id(customer_id);
-    let snapshot = snapshot::find(connection, &stream_id, customer_id).await?;
+    let snapshot = snapshot::find(&mut *connection, &stream_id, customer_id).await?;
     // Read after the snapshot, in a separate statement: concurrent entries may or may not be seen, but there is no gap.
     let rows = sqlx::query_as!(
         EntryRow,
@@ -49,12 +52,15 @@ pub async fn load(connection: &mut PgConnection, customer_id: Uuid) -> sqlx::Res
 ///
 /// # Errors
 /// Those of [`load`].
-pub async fn load_for_update(connection: &mut PgConnection, customer_id: Uuid) -> sqlx::Result<Option<Account>> {
+pub async fn load_for_update<C>(connection: &mut C, customer_id: Uuid) -> sqlx::Result<Option<Account>>
+where
+    for<'c> &'c mut C: PgExecutor<'c>,
+{
     // A separate statement: the load must start after the wait, to see the previous writer's commit.
     sqlx::query!("select pg_advisory_xact_lock(hashtextextended($1, 0))", stream_id(customer_id))
         .execute(&mut *connection)
         .await?;
-    load(connection, customer_id).await
+    load::<C>(connection, customer_id).await
 }
 
 /// Appends an entry to an account. `before` is its latest state, or `None` for the first entry.
@@ -62,12 +68,15 @@ pub async fn load_for_update(connection: &mut PgConnection, customer_id: Uuid) -
 /// # Errors
 /// A unique violation when another writer has appended to the same state: retry from a fresh read. Also when a statement fails
 /// or the entry is invalid in that state.
-pub async fn append(
-    connection: &mut PgConnection,
+pub async fn append<C>(
+    connection: &mut C,
     customer_id: Uuid,
     before: Option<Account>,
     entry: &Entry,
-) -> sqlx::Result<Account> {
+) -> sqlx::Result<Account>
+where
+    for<'c> &'c mut C: PgExecutor<'c>,
+{
     let version = before.map_or(0, |account| account.version) + 1;
     let after = Account::after(before, customer_id, entry).map_err(|source| broken(customer_id, version, source))?;
     let stream_id = stream_id(customer_id);

@@ -29,7 +29,7 @@ impl Replay for Balances {
         let Some(OrderCreated { order_id, customer_id, .. }) = flow.iter().find_map(StoredEvent::decode) else {
             return Ok(None);
         };
-        let balance = match store::account_seen(db, order_id).await? {
+        let balance = match store::account_seen(&mut *db, order_id).await? {
             Some(seen) => seen.balance,
             None => {
                 ensure!(!flow.iter().any(is_decided_by_the_balance), "an earlier release did not record the balance");

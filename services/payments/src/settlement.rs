@@ -11,16 +11,16 @@ use crate::{ledger, store};
 
 /// Applies a consumed event to an order's payment, as decided by [`on`].
 pub(crate) async fn apply(tx: &mut Tx, order_id: Uuid, input: Input) -> Result<Handled, Failure> {
-    let payment = store::lock(tx, order_id).await?;
+    let payment = store::lock(&mut *tx, order_id).await?;
     match on(payment.as_ref(), input) {
         Decision::Charge(bill) => charge_or_decline(tx, order_id, bill).await,
         Decision::Decline(bill, reason) => {
-            store::decline_blocked(tx, order_id).await?;
+            store::decline_blocked(&mut *tx, order_id).await?;
             publish_declined(tx, order_id, bill, reason)
         }
         Decision::Refund(charge, reason) => refund(tx, order_id, charge, reason).await,
         Decision::Block => {
-            store::insert_blocked(tx, order_id).await?;
+            store::insert_blocked(&mut *tx, order_id).await?;
             Ok(Handled::Effect)
         }
         Decision::Keep(kept) => Ok(Handled::NoEffect(kept.as_str())),
@@ -35,13 +35,13 @@ async fn charge_or_decline(tx: &mut Tx, order_id: Uuid, bill: Bill) -> Result<Ha
     match asked.and_then(|account| account.charge(order_id, &charge)) {
         Ok(entry) => {
             ledger::append(tx, bill.customer_id, account, &entry).await?;
-            store::insert_decided(tx, order_id, Some(&charge), seen).await?;
+            store::insert_decided(&mut *tx, order_id, Some(&charge), seen).await?;
             let Charge { payment_id, bill: Bill { customer_id, amount } } = charge;
             tx.publish(&PaymentProcessed { order_id, payment_id, customer_id, amount })?;
             Ok(Handled::Effect)
         }
         Err(reason) => {
-            store::insert_decided(tx, order_id, None, seen).await?;
+            store::insert_decided(&mut *tx, order_id, None, seen).await?;
             publish_declined(tx, order_id, bill, reason)
         }
     }
@@ -59,7 +59,7 @@ async fn refund(tx: &mut Tx, order_id: Uuid, charge: Charge, reason: RefundReaso
     let account = ledger::load_for_update(tx, customer_id).await?;
     let account = account.with_context(|| format!("{customer_id} was charged and has no account"))?;
     ledger::append(tx, customer_id, Some(account), &charge.refund(order_id, refund_id)).await?;
-    store::refund(tx, order_id, payment_id, refund_id).await?;
+    store::refund(&mut *tx, order_id, payment_id, refund_id).await?;
     tx.publish(&RefundIssued { order_id, payment_id, refund_id, amount, reason })?;
     Ok(Handled::Compensated("refund"))
 }

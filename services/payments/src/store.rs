@@ -4,7 +4,7 @@ mod row;
 
 use events::Money;
 use serde::{Deserialize, Serialize};
-use sqlx::PgConnection;
+use sqlx::PgExecutor;
 use sqlx::types::Json;
 use uuid::Uuid;
 
@@ -15,7 +15,7 @@ use row::PaymentRow;
 ///
 /// # Errors
 /// When the statement fails or the row is not a valid payment.
-pub async fn lock(connection: &mut PgConnection, order_id: Uuid) -> sqlx::Result<Option<Payment>> {
+pub async fn lock(connection: impl PgExecutor<'_>, order_id: Uuid) -> sqlx::Result<Option<Payment>> {
     let row = sqlx::query_as!(
         PaymentRow,
         r#"
@@ -40,7 +40,7 @@ pub(crate) struct AccountSeen {
 
 /// Records a charge, or a decline if `charge` is `None`, with the account state that the decision was based on.
 pub(crate) async fn insert_decided(
-    connection: &mut PgConnection,
+    connection: impl PgExecutor<'_>,
     order_id: Uuid,
     charge: Option<&Charge>,
     seen: Option<AccountSeen>,
@@ -66,7 +66,7 @@ pub(crate) async fn insert_decided(
 }
 
 /// The account state that an order's payment was decided on, if it was recorded.
-pub(crate) async fn account_seen(connection: &mut PgConnection, order_id: Uuid) -> sqlx::Result<Option<AccountSeen>> {
+pub(crate) async fn account_seen(connection: impl PgExecutor<'_>, order_id: Uuid) -> sqlx::Result<Option<AccountSeen>> {
     let seen = sqlx::query_scalar!(
         r#"select account_seen as "seen: Json<AccountSeen>" from payment where order_id = $1"#,
         order_id
@@ -79,7 +79,7 @@ pub(crate) async fn account_seen(connection: &mut PgConnection, order_id: Uuid) 
 /// # Errors
 /// A unique violation when a concurrent transaction recorded a payment for the order: retry from a fresh read. Also when the
 /// statement fails.
-pub async fn insert_blocked(connection: &mut PgConnection, order_id: Uuid) -> sqlx::Result<()> {
+pub async fn insert_blocked(connection: impl PgExecutor<'_>, order_id: Uuid) -> sqlx::Result<()> {
     sqlx::query!("insert into payment (order_id, state) values ($1, 'blocked')", order_id).execute(connection).await?;
     Ok(())
 }
@@ -88,7 +88,7 @@ pub async fn insert_blocked(connection: &mut PgConnection, order_id: Uuid) -> sq
 ///
 /// # Errors
 /// When the statement fails; [`sqlx::Error::RowNotFound`] when the order is not blocked.
-pub async fn decline_blocked(connection: &mut PgConnection, order_id: Uuid) -> sqlx::Result<()> {
+pub async fn decline_blocked(connection: impl PgExecutor<'_>, order_id: Uuid) -> sqlx::Result<()> {
     let done = sqlx::query!(
         r#"
         update payment
@@ -107,7 +107,7 @@ pub async fn decline_blocked(connection: &mut PgConnection, order_id: Uuid) -> s
 /// # Errors
 /// When the statement fails; [`sqlx::Error::RowNotFound`] when the order has no such unrefunded charge.
 pub async fn refund(
-    connection: &mut PgConnection,
+    connection: impl PgExecutor<'_>,
     order_id: Uuid,
     payment_id: Uuid,
     refund_id: Uuid,

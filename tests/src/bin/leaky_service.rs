@@ -57,14 +57,14 @@ async fn sign_up(tx: &mut Tx, guest: Guest) -> Result<Reply, Problem> {
 
 #[operation("refuse", publishes![])]
 async fn refuse(tx: &mut Tx, Path(name): Path<String>, guest: Guest) -> Result<Reply, Problem> {
-    let inserted = sqlx::query(INSERT).bind(&name).bind(&guest.password).execute(&mut **tx).await;
+    let inserted = sqlx::query(INSERT).bind(&name).bind(&guest.password).execute(&mut *tx).await;
     inserted.map_err(|error| anyhow!("no seat for {name} with {}: {error}", guest.password))?;
     Ok(Reply::no_content())
 }
 
 #[subscriber("seat", publishes![], policy = TWICE)]
 async fn seat(tx: &mut Tx, booked: Booked) -> Result<Handled, Failure> {
-    let inserted = sqlx::query(INSERT).bind(booked.name).bind(std::env::var("SMS_KEY")?).execute(&mut **tx).await;
+    let inserted = sqlx::query(INSERT).bind(booked.name).bind(std::env::var("SMS_KEY")?).execute(&mut *tx).await;
     // Only the debug form of the error has the refused row.
     assert!(inserted.is_ok(), "{inserted:?}");
     Ok(Handled::Effect)
@@ -76,12 +76,12 @@ async fn send_text(_: Call, invited: &Invited) -> Result<(), Failure> {
 }
 
 async fn note_text(tx: &mut Tx, invited: Invited, (): ()) -> Result<Handled, Failure> {
-    sqlx::query("insert into guest (name) values ($1)").bind(invited.name).execute(&mut **tx).await?;
+    sqlx::query("insert into guest (name) values ($1)").bind(invited.name).execute(&mut *tx).await?;
     Ok(Handled::Effect)
 }
 
 async fn abandon(tx: &mut Tx, invited: Invited, gave_up: GaveUp) -> Result<Handled, Failure> {
-    sqlx::query("delete from guest where name = $1").bind(invited.name).execute(&mut **tx).await?;
+    sqlx::query("delete from guest where name = $1").bind(invited.name).execute(&mut *tx).await?;
     tx.publish(&Abandoned { id: invited.id, reason: gave_up.error })?;
     Ok(Handled::Effect)
 }

@@ -76,12 +76,12 @@ impl Subscriber for WrongRefund {
 
     async fn handle(&self, tx: &mut Tx, received: Received<InventoryFailed>) -> Result<Handled, Failure> {
         let order_id = received.event.order_id;
-        let Some(Payment::Charged(charge)) = store::lock(tx, order_id).await? else {
+        let Some(Payment::Charged(charge)) = store::lock(&mut *tx, order_id).await? else {
             return Ok(Handled::NoEffect("nothing_charged"));
         };
         let (payment_id, refund_id, mut amount) = (charge.payment_id, tx.derive_id("refund"), charge.bill.amount);
         amount.minor -= 100;
-        store::refund(tx, order_id, payment_id, refund_id).await?;
+        store::refund(&mut *tx, order_id, payment_id, refund_id).await?;
         tx.publish(&RefundIssued { order_id, payment_id, refund_id, amount, reason: RefundReason::InventoryFailed })?;
         Ok(Handled::Compensated("refund"))
     }
@@ -107,7 +107,7 @@ impl Subscriber for NoTombstone {
     const PUBLISHES: mesh::Publishes = RefundCancelledOrder::PUBLISHES;
 
     async fn handle(&self, tx: &mut Tx, received: Received<OrderCancelled>) -> Result<Handled, Failure> {
-        if store::lock(tx, received.event.order_id).await?.is_none() {
+        if store::lock(&mut *tx, received.event.order_id).await?.is_none() {
             return Ok(Handled::NoEffect("nothing_charged"));
         }
         RefundCancelledOrder.handle(tx, received).await
@@ -118,9 +118,9 @@ impl Subscriber for NoTombstone {
 #[subscriber("refund-failed-order")]
 async fn deferred_refund(tx: &mut Tx, received: Received<InventoryFailed>) -> Result<Handled, Failure> {
     let (order_id, refund_id) = (received.event.order_id, tx.derive_id("refund"));
-    match store::lock(tx, order_id).await? {
+    match store::lock(&mut *tx, order_id).await? {
         Some(Payment::Charged(charge)) if received.event.shortages.is_empty() => {
-            store::refund(tx, order_id, charge.payment_id, refund_id).await?;
+            store::refund(&mut *tx, order_id, charge.payment_id, refund_id).await?;
             Ok(Handled::Effect)
         }
         _ => RefundFailedOrder.handle(tx, received).await,
@@ -132,21 +132,21 @@ async fn deferred_refund(tx: &mut Tx, received: Received<InventoryFailed>) -> Re
 async fn lost_amount(tx: &mut Tx, received: Received<InventoryFailed>) -> Result<Handled, Failure> {
     let update = sqlx::query("update payment set amount = 1 where order_id = $1").bind(received.event.order_id);
     let handled = RefundFailedOrder.handle(tx, received).await?;
-    update.execute(&mut **tx).await?;
+    update.execute(&mut *tx).await?;
     Ok(handled)
 }
 
 /// The bug: fails without the row that `OrderCreated` writes.
 #[subscriber("refund-cancelled-order")]
 async fn assumed_payment(tx: &mut Tx, received: Received<OrderCancelled>) -> Result<Handled, Failure> {
-    store::lock(tx, received.event.order_id).await?.context("no payment")?;
+    store::lock(&mut *tx, received.event.order_id).await?.context("no payment")?;
     RefundCancelledOrder.handle(tx, received).await
 }
 
 /// The bug: forgets a delivery that can still be repeated.
 #[subscriber("prune-inbox")]
 async fn prune_inbox(tx: &mut Tx, _event: OrderConfirmed) -> Result<Handled, Failure> {
-    sqlx::query("delete from mesh.inbox where subscriber = 'confirm-order'").execute(&mut **tx).await?;
+    sqlx::query("delete from mesh.inbox where subscriber = 'confirm-order'").execute(&mut *tx).await?;
     Ok(Handled::Effect)
 }
 

@@ -68,7 +68,7 @@ impl Subscriber for CancelDeclinedOrder {
 
     async fn handle(&self, tx: &mut Tx, received: Received<PaymentDeclined>) -> Result<Handled, Failure> {
         let order_id = received.event.order_id;
-        let Some(order) = store::lock(tx, order_id).await? else {
+        let Some(order) = store::lock(&mut *tx, order_id).await? else {
             return Err(Failure::Retry(anyhow!("there is no order {order_id}")));
         };
         let reason = match on(Some(&order.status), Input::PaymentDeclined) {
@@ -76,9 +76,9 @@ impl Subscriber for CancelDeclinedOrder {
             Decision::Keep(kept) => return Ok(Handled::NoEffect(kept.as_str())),
             other => return Err(Failure::Retry(anyhow!("a declined payment cannot mean {other:?}"))),
         };
-        store::settle(tx, order, Status::Cancelled(reason.clone())).await?;
+        store::settle(&mut *tx, order, Status::Cancelled(reason.clone())).await?;
         let note = sqlx::query("update orders set cancelled_by = $2 where order_id = $1");
-        note.bind(order_id).bind(Self::NAME).execute(&mut **tx).await?;
+        note.bind(order_id).bind(Self::NAME).execute(&mut *tx).await?;
         tx.publish(&OrderCancelled { order_id, reason, cancelled_by: Some(Self::NAME.to_owned()) })?;
         Ok(Handled::Compensated("cancel"))
     }

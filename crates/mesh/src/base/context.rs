@@ -12,6 +12,7 @@ use super::background::Background;
 use super::clock::{SharedClock, SimulatedTime};
 use super::declared::DeclaredContracts;
 use super::history::History;
+use super::isolation::Isolation;
 use super::links::Links;
 use super::ops::Ops;
 use super::pending::{LatestPoll, Pending};
@@ -52,6 +53,10 @@ pub struct ServiceContext {
     pub(crate) contracts: OnceLock<DeclaredContracts>,
     pub(crate) undeclared: Undeclared,
     pub(crate) runs_alone: RunsAlone,
+    /// Whether handlers' statements may share transactions in this database, as of the last check.
+    pub(crate) is_database_plain: AtomicBool,
+    /// Set at the start, because the runtime's own connections hide it. A test bed uses the level of its pool's sessions.
+    pub(crate) isolation: OnceLock<Isolation>,
     /// The only outside calls that may be made, while `explore` runs the demo requests.
     pub(crate) real_calls: Option<String>,
 }
@@ -81,6 +86,8 @@ impl ServiceContext {
             contracts: OnceLock::new(),
             undeclared: Undeclared::default(),
             runs_alone: RunsAlone::default(),
+            is_database_plain: AtomicBool::new(false),
+            isolation: OnceLock::new(),
             real_calls: std::env::var(replay::protocol::REAL_CALLS_VARIABLE).ok(),
         })
     }

@@ -11,6 +11,7 @@ pub(crate) mod errors;
 pub(crate) mod failpoints;
 pub(crate) mod gathering;
 pub(crate) mod history;
+pub(crate) mod isolation;
 pub(crate) mod lease;
 pub(crate) mod lifecycle;
 pub(crate) mod links;

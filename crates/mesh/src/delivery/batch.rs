@@ -23,7 +23,9 @@ impl<I: Inbox> Delivery<I> {
         incoming: &Incoming,
         next: Next,
     ) -> bool {
-        subscriber.may_share() && self.is_plain(subscriber, incoming, next)
+        subscriber.may_share()
+            && !self.context.runs_alone.contains(subscriber.name())
+            && self.is_plain(subscriber, incoming, next)
     }
 
     /// Whether the delivery can be in a batch: it does not have to be counted, deferred or parked first.
@@ -106,7 +108,7 @@ impl<I: Inbox> Delivery<I> {
     }
 }
 
-/// The timeout of a shared transaction, including the rerun after a failure. Handlers have their own timeouts, but a statement
+/// The timeout of a shared transaction, including the reruns after a failure. Handlers have their own timeouts, but a statement
 /// on a silently dropped connection has none.
 fn longest<Context>(units: &[Unit<Context>]) -> Duration {
     let handler = units.iter().map(|unit| unit.subscriber.policy().timeout).max().unwrap_or_default();

@@ -14,9 +14,14 @@ use crate::base::patience::HandlerTimeout;
 use crate::handler::failure::Failure;
 use crate::handler::kind::{Kind, Mode};
 use crate::handler::saga::remote::StateChanged;
+use crate::postgres::errors::{database_error, has_yielded};
 
 /// The number of tries after a conflict over the same rows, before the attempt counts as failed.
 const CONFLICT_TRIES: u32 = 5;
+
+/// The number of tries when PostgreSQL rolls the handler back in favour of another transaction. The handler is not at fault, so the
+/// delivery is then parked for a moment, and uses no attempt.
+const YIELDED_TRIES: u32 = 20;
 
 /// Delays between those tries.
 const CONFLICT_BACKOFF: Backoff = Backoff { first: Duration::from_millis(5), longest: Duration::from_millis(80) };
@@ -48,13 +53,21 @@ pub(super) async fn execute<I: Inbox>(
             delivery.inbox.store_rows(incoming.id(), subscriber.name(), found).await;
         }
         tries += 1;
-        match ended {
-            Ended::Failed(Failure::Conflict(error)) if tries < CONFLICT_TRIES || error.is::<StateChanged>() => {
-                let pause = jittered(CONFLICT_BACKOFF.delay(tries), &*delivery.context.clock);
-                tokio::time::sleep(pause).await;
+        let Ended::Failed(failure) = &ended else { return ended };
+        let is_retried = match failure {
+            _ if database_error(failure.error()).is_some_and(has_yielded) => {
+                if tries >= YIELDED_TRIES {
+                    return Ended::Failed(Failure::retry_after(CONFLICT_BACKOFF.longest, failure));
+                }
+                true
             }
-            ended => return ended,
+            Failure::Conflict(error) => tries < CONFLICT_TRIES || error.is::<StateChanged>(),
+            _ => false,
+        };
+        if !is_retried {
+            return ended;
         }
+        tokio::time::sleep(jittered(CONFLICT_BACKOFF.delay(tries), &*delivery.context.clock)).await;
     }
 }
 

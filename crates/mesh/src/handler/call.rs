@@ -51,7 +51,7 @@ use super::tx::Tx;
 ///
 ///     async fn record(&self, tx: &mut Tx, received: Received<TripRequested>, ticket: String) -> Result<Handled, Failure> {
 ///         let insert = sqlx::query("insert into ticket (trip, number) values ($1, $2)");
-///         insert.bind(&received.event.trip).bind(ticket).execute(&mut **tx).await?;
+///         insert.bind(&received.event.trip).bind(ticket).execute(&mut *tx).await?;
 ///         Ok(Handled::Effect)
 ///     }
 /// }

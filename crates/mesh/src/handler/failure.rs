@@ -23,7 +23,7 @@ use crate::postgres::errors::{database_error, is_cancelled, is_conflict, is_outa
 ///     // A malformed number stays malformed: dead-letter the event.
 ///     let seats = seats.parse::<i32>().or_reject()?;
 ///     // A failed statement is retried.
-///     sqlx::query("update flight set free_seats = free_seats - $1").bind(seats).execute(&mut **tx).await?;
+///     sqlx::query("update flight set free_seats = free_seats - $1").bind(seats).execute(&mut *tx).await?;
 ///     Ok(Handled::Effect)
 /// }
 ///

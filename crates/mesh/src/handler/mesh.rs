@@ -6,7 +6,7 @@ use sqlx::PgPool;
 use tokio_util::task::TaskTracker;
 use uuid::Uuid;
 
-use super::tx::{Database, Tx, Worker};
+use super::tx::{Database, Tx, Worker, Writes};
 use crate::base::context::ServiceContext;
 use crate::base::lifecycle::Lifecycle;
 
@@ -45,6 +45,8 @@ impl Mesh {
     }
 
     /// The database pool, for reads. Use an [`http::Operation`](crate::http::Operation) to change state.
+    ///
+    /// Its sessions default to `read committed`, so name the level if you begin a transaction that needs one snapshot.
     #[must_use]
     pub fn pool(&self) -> &PgPool {
         self.database.pool()
@@ -71,8 +73,13 @@ impl Mesh {
         Tx::begin_root(&self.database, &self.context, endpoint, root_id).await
     }
 
+    /// Begins a transaction in which the runtime itself publishes, and no handler runs.
+    pub(crate) async fn begin_upkeep(&self, emitter: &str, root_id: Uuid) -> sqlx::Result<Tx> {
+        Tx::begin_upkeep(&self.database, &self.context, emitter, root_id).await
+    }
+
     /// Begins a transaction for several requests, which run again alone if it fails.
     pub(crate) async fn begin_shared(&self) -> sqlx::Result<Tx> {
-        Tx::begin_optimistic(&self.database, &self.context).await
+        Tx::begin_shared(&self.database, &self.context, Writes::HeldBack).await
     }
 }

@@ -37,7 +37,7 @@ use crate::base::backoff::Backoff;
 ///
 ///     async fn handle(&self, tx: &mut Tx, received: Received<TripRequested>) -> Result<Handled, Failure> {
 ///         let insert = sqlx::query("insert into booking (trip) values ($1) on conflict do nothing");
-///         let inserted = insert.bind(&received.event.trip).execute(&mut **tx).await?.rows_affected();
+///         let inserted = insert.bind(&received.event.trip).execute(&mut *tx).await?.rows_affected();
 ///         Ok(if inserted == 0 { Handled::NoEffect("already_booked") } else { Handled::Effect })
 ///     }
 /// }
@@ -62,21 +62,16 @@ pub trait Subscriber<Context: Send = Tx>: Send + Sync + 'static {
 
     /// Whether deliveries of different keys may share a transaction and its commit, which is faster under load.
     ///
-    /// Handlers then run one after the other. Each starts with the connection's own settings, role and `search_path`, and with no
-    /// cursor or temporary table. Its deferred constraints and triggers run when it returns. So `set local` and row-level security
-    /// work as in a transaction of its own. A handler that changes its role must reset it before it returns, unless that role may
-    /// write the tables in the schema `mesh`. The commit has the strictest `synchronous_commit` that any handler has set, and at
-    /// least the session's own.
+    /// Handlers then run one after the other, and share only while they are *plain*: nothing in their statements or in the schema
+    /// can change the session, read the transaction's identity, catch an error or wait for the commit. A handler that turns out not
+    /// to be plain is stopped before that statement, and runs alone from then on. So does one that takes the bare connection, and
+    /// one with statements in a database whose isolation level is above `read committed`. The log and `meshctl subscribers list`
+    /// give the reason.
     ///
-    /// A handler that waits 100 ms for a lock is rolled back and runs again alone, even if it catches that error. The runtime cannot
-    /// see what a handler catches, so it does the same to any handler that uses the connection and takes that long. A handler that
-    /// is still running after a second is interrupted, so that the others can go on. Neither uses an attempt.
+    /// A handler that waits 100 ms for a lock, needs a constraint to be deferred, or is still running after a second, is rolled back
+    /// and runs again alone. None of this uses an attempt.
     ///
-    /// Turn it off when the handler needs what only a transaction of its own gives:
-    /// - its own `now()` or transaction id, where `clock_timestamp()` or the event's time and id will not do;
-    /// - an immediate check of a deferrable constraint in a schema that the role may not use;
-    /// - a lock, advisory ones included, that excludes every other delivery, since handlers of one transaction hold locks together;
-    /// - a notification for each delivery, since PostgreSQL merges those with equal payloads within a transaction.
+    /// Turn it off when the handler needs its own `now()`, where `clock_timestamp()` or the event's time will not do.
     const SHARES_TRANSACTIONS: bool = true;
 
     /// Whether `meshctl subscribers rebuild` may call [`reset`](Self::reset) and deliver the whole stream again. Set it only
@@ -130,7 +125,8 @@ pub trait Subscriber<Context: Send = Tx>: Send + Sync + 'static {
 /// counter or a bulk insert.
 ///
 /// A batch has one or more events, each with a different key, in no particular order. Every guarantee of a [`Subscriber`]
-/// holds for each event in it. When the call fails, its events are retried one by one.
+/// holds for each event in it. When the call fails, its events are retried one by one. A handler that is not
+/// [plain](Subscriber::SHARES_TRANSACTIONS) always gets one event at a time.
 ///
 /// # Examples
 /// ```
@@ -151,7 +147,7 @@ pub trait Subscriber<Context: Send = Tx>: Send + Sync + 'static {
 ///
 ///     async fn handle(&self, tx: &mut Tx, batch: &[Received<TripRequested>]) -> Result<Vec<Handled>, Failure> {
 ///         let trips: Vec<String> = batch.iter().map(|received| received.event.trip.clone()).collect();
-///         sqlx::query("insert into trip (id) select unnest($1::text[])").bind(trips).execute(&mut **tx).await?;
+///         sqlx::query("insert into trip (id) select unnest($1::text[])").bind(trips).execute(&mut *tx).await?;
 ///         Ok(vec![Handled::Effect; batch.len()])
 ///     }
 /// }

@@ -36,7 +36,7 @@ use crate::base::context::ServiceContext;
 ///         let expire = sqlx::query(
 ///             "delete from hold where id = (select id from hold where expires_at < now() limit 1 for update skip locked)",
 ///         );
-///         let expired = expire.execute(&mut **tx).await?.rows_affected();
+///         let expired = expire.execute(&mut *tx).await?.rows_affected();
 ///         Ok(if expired == 0 { Progress::Idle } else { Progress::More })
 ///     }
 /// }

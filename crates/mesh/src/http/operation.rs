@@ -44,7 +44,7 @@ use crate::{Publishes, Tx};
 ///     type Body = NoBody;
 ///
 ///     async fn execute(&self, tx: &mut Tx, trip: String, _body: NoBody) -> Result<Reply, Problem> {
-///         let deleted = sqlx::query("delete from trip where id = $1").bind(&trip).execute(&mut **tx).await?;
+///         let deleted = sqlx::query("delete from trip where id = $1").bind(&trip).execute(&mut *tx).await?;
 ///         if deleted.rows_affected() == 0 {
 ///             return Err(Problem::not_found("no such trip"));
 ///         }
@@ -70,8 +70,8 @@ pub trait Operation: Send + Sync + 'static {
     /// Whether requests that arrive at the same time may share a transaction and its commit, as deliveries do. They run one after
     /// the other. When one of them fails, all are rolled back and run again alone.
     ///
-    /// Turn it on for a busy operation that is quick and rarely refuses. Leave it off when `execute` needs the
-    /// transaction to itself; [`Subscriber::SHARES_TRANSACTIONS`](crate::Subscriber::SHARES_TRANSACTIONS) says when.
+    /// Turn it on for a busy operation that is quick and rarely refuses. Leave it off when `execute` does anything outside the
+    /// database, which a rerun repeats. An operation that is not [plain](crate::Subscriber::SHARES_TRANSACTIONS) runs alone anyway.
     const SHARES_TRANSACTIONS: bool = false;
 
     /// Whether the operation does nothing but publish, as one that starts a [saga](macro@crate::saga) often does: it writes no

@@ -105,7 +105,7 @@ async fn accept<O: Operation>(
     let settle = async move {
         let ((route, mesh), _admitted) = (owned, admitted);
         let settled = async {
-            if O::SHARES_TRANSACTIONS {
+            if O::SHARES_TRANSACTIONS && !mesh.context().runs_alone.contains(O::NAME) {
                 Ok(shared::settle(&*route.operation, &route.gathering, &mesh, call).await)
             } else {
                 Ok(transaction::settle(&*route.operation, &mesh, &call).await)

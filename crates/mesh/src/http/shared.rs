@@ -142,13 +142,14 @@ async fn execute_all<O: Operation>(
             replies.push(None);
             continue;
         }
-        if !tx.has_room().await? {
+        if !tx.has_room() {
             break;
         }
         let execution = async {
-            tx.begin_handler(O::NAME, Origin::root(call.root_id)).await?;
-            let reply = call.execute(operation, tx).await?;
-            tx.end_handler().await?.map(|()| reply).map_err(|_| too_slow())
+            let interrupt = tx.begin_handler(O::NAME, Origin::root(call.root_id));
+            let reply = interrupt.guard(call.execute(operation, tx)).await.map_err(Problem::internal)?;
+            tx.end_handler();
+            reply
         };
         replies.push(Some(watchdog.wait_for(execution.instrument(span.clone())).await.ok_or_else(too_slow)??));
     }

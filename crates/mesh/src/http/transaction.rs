@@ -11,6 +11,7 @@ use super::operation::Operation;
 use super::problem::Race;
 use super::reply::Rendered;
 use super::{Problem, record, secrets};
+use crate::base::backoff::Backoff;
 use crate::base::{clock, failpoints, metrics};
 use crate::postgres::errors::is_outage;
 use crate::{Mesh, Tx};
@@ -18,25 +19,35 @@ use crate::{Mesh, Tx};
 /// How many times an operation runs before the client gets the error.
 const RUNS_MAX: u32 = 3;
 
-/// The pause before a run after a lost race, before jitter.
-const PAUSE: Duration = Duration::from_millis(20);
+/// The same after serialization failures, which are ordinary above `read committed`. One of the rivals wins each round.
+const SERIALIZATION_RUNS_MAX: u32 = 12;
+
+/// The pauses before the runs after a lost race, before jitter.
+const PAUSES: Backoff = Backoff { first: Duration::from_millis(20), longest: Duration::from_millis(160) };
 
 /// Marks a reply that was stored by an earlier request.
 pub(super) const REPLAYED: HeaderName = HeaderName::from_static("idempotency-replayed");
 
-/// Runs the operation until it settles, at most [`RUNS_MAX`] times.
+/// Runs the operation until it settles, or has lost too many races.
 pub(super) async fn settle<O: Operation>(operation: &O, mesh: &Mesh, call: &Call<O>) -> Result<Response, Problem> {
     let mut run = 1;
     loop {
         match run_once(operation, mesh, call).await {
-            Err(problem) if problem.race().is_some() && run < RUNS_MAX => {
+            Err(problem) if problem.race().is_some_and(|race| run < runs_max(race)) => {
                 tracing::debug!(operation = O::NAME, run, race = ?problem.race(), "running again");
-                tokio::time::sleep(clock::jittered(PAUSE, &*mesh.context().clock)).await;
+                tokio::time::sleep(clock::jittered(PAUSES.delay(run), &*mesh.context().clock)).await;
                 run += 1;
             }
             Err(problem) => return Err(final_problem(problem)),
             Ok(response) => return Ok(response),
         }
+    }
+}
+
+fn runs_max(race: Race) -> u32 {
+    match race {
+        Race::Serialization => SERIALIZATION_RUNS_MAX,
+        Race::Lock | Race::UniqueKey | Race::UnknownCommit => RUNS_MAX,
     }
 }
 
@@ -103,7 +114,9 @@ fn not_committed(error: sqlx::Error, claim: Option<&Claim>) -> Problem {
 fn final_problem(problem: Problem) -> Problem {
     match problem.race() {
         Some(Race::UniqueKey) => Problem::conflict("something with this identity exists already"),
-        Some(Race::Serialization) => Problem::unavailable("too many requests change the same resource at once"),
+        Some(Race::Serialization | Race::Lock) => {
+            Problem::unavailable("too many requests change the same resource at once")
+        }
         Some(Race::UnknownCommit) | None => problem,
     }
 }

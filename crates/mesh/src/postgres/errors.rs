@@ -20,6 +20,11 @@ pub(crate) fn is_serialization_failure(error: &sqlx::Error) -> bool {
     has_code(error, "40001")
 }
 
+/// Whether PostgreSQL has rolled the transaction back in favour of another: a serialization failure, or a deadlock.
+pub(crate) fn has_yielded(error: &sqlx::Error) -> bool {
+    is_serialization_failure(error) || has_code(error, "40P01")
+}
+
 fn has_code(error: &sqlx::Error, code: &str) -> bool {
     error.as_database_error().and_then(sqlx::error::DatabaseError::code).as_deref() == Some(code)
 }

@@ -19,6 +19,7 @@ use crate::base::clock::jittered;
 use crate::base::config::{Config, DatabaseUrl};
 use crate::base::context::ServiceContext;
 use crate::base::errors::{Refused, describe};
+use crate::base::isolation::Isolation;
 use crate::base::lifecycle::{Check, Lifecycle};
 use crate::base::patience;
 
@@ -90,6 +91,8 @@ impl Pools {
             let wanted = url.connect_options(&work_name).options(KEEPALIVES);
             let work = pooler::accepted(wanted, url.plain_options(&work_name)).await?;
             outage::ask(&work).await?;
+            let isolation = chosen_isolation(&url.plain_options(&work_name)).await?;
+            context.isolation.get_or_init(|| isolation);
             Ok(work)
         };
         let work = retry_during_outage(context, reach).await.with_context(|| format!("reach the database {url:?}"))?;
@@ -173,6 +176,14 @@ impl Pools {
         lifecycle.readiness().holds(Check::Database);
         Ok(())
     }
+}
+
+/// The isolation level of a connection that has none of the runtime's settings.
+async fn chosen_isolation(plain: &PgConnectOptions) -> sqlx::Result<Isolation> {
+    let mut connection = PgConnection::connect_with(plain).await?;
+    let isolation = Isolation::of_session(&mut connection).await?;
+    connection.close().await?;
+    Ok(isolation)
 }
 
 /// A pooler drops or refuses the settings that a connection asks for, so the role has to have them.

@@ -1,7 +1,6 @@
 //! Begins and ends transactions, and runs frequent statements, on connections that are [kept](super::kept) between them.
 
 use std::ops::{Deref, DerefMut};
-use std::sync::Arc;
 
 use sqlx::pool::PoolConnection;
 use sqlx::{AssertSqlSafe, PgConnection, PgPool, Postgres, Transaction};
@@ -41,16 +40,6 @@ pub(crate) struct Session {
     place: Option<Place>,
     /// Whether the role or the database sets a `statement_timeout`. Asked at the second use.
     has_timeout: Option<bool>,
-    /// It lasts while the connection is kept, which any failure ends.
-    pub(crate) clean_up: Option<Arc<Reset>>,
-}
-
-/// The statements that reset a session between two handlers of a shared transaction.
-#[derive(Debug)]
-pub(crate) struct Reset {
-    pub(crate) statements: Vec<String>,
-    /// A cheaper query that will do unless a handler has asked for another durability.
-    pub(crate) quick: Arc<str>,
 }
 
 impl Sessions {
@@ -88,7 +77,7 @@ impl Sessions {
         }
         let beginning = async {
             let transaction = self.pool().begin_with(begin.general).await?;
-            Ok(Session { transaction, place: None, has_timeout: None, clean_up: None })
+            Ok(Session { transaction, place: None, has_timeout: None })
         };
         let (session, place) = self.transactions.admit(beginning).await?;
         Ok(Session { place, ..session })

@@ -1,7 +1,7 @@
 //! Interrupts a shared transaction whose handler is slow, so that it holds up no other key.
 //!
 //! Dropping the handler is not enough. Its statement would go on in the server and keep the claims of the whole batch, so another
-//! connection cancels it. That happens in a task of its own, because a handler blocks its task while deferred writes are sent.
+//! connection cancels it. That happens in a task of its own, because a handler may block its thread.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -268,7 +268,7 @@ impl Writer {
         let writer = self.clone();
         self.apart(async move {
             let Some(first) = events.first() else { return Ok(()) };
-            let mut tx = Tx::begin_root(&writer.database, &writer.context, EMITTER, first.id()).await?;
+            let mut tx = Tx::begin_upkeep(&writer.database, &writer.context, EMITTER, first.id()).await?;
             let written = writer.write(&mut tx, &events, correction.as_ref()).await;
             if written.is_ok() {
                 tx.commit().await?;

@@ -102,7 +102,7 @@ pub(super) async fn behind_correction(
     Cause { subscriber, incoming, .. }: Cause,
 ) -> sqlx::Result<()> {
     let detail = "it follows a correction of its saga's state that was lost; settle that first, and redrive this";
-    let mut tx = Tx::begin_root(&database, &context, subscriber.name(), incoming.id()).await?;
+    let mut tx = Tx::begin_upkeep(&database, &context, subscriber.name(), incoming.id()).await?;
     insert(&mut tx, &context, subscriber.name(), &incoming, incoming.key(), detail).await?;
     tx.commit().await
 }

@@ -5,12 +5,10 @@ use std::sync::Arc;
 
 use anyhow::ensure;
 use envelope::{Event, RawMessage};
-use tokio::runtime::{Handle, RuntimeFlavor};
 use tracing::Span;
 
 use super::{TestBed, message};
 use crate::delivery::{Incoming, Next, Unit, Verdict};
-use crate::store::postgres::SqlInbox;
 
 /// The verdict of each subscriber of one event.
 type Verdicts = Vec<(&'static str, Verdict)>;
@@ -23,7 +21,7 @@ impl TestBed {
     /// transaction, then runs alone.
     ///
     /// # Errors
-    /// When an event cannot be encoded, two have the same key, or the test lacks `#[tokio::test(flavor = "multi_thread")]`.
+    /// When an event cannot be encoded, or two have the same key.
     pub async fn deliver_batch<E: Event>(&self, events: &[E]) -> anyhow::Result<Vec<Verdicts>> {
         let messages = events.iter().map(|event| message(event, self.mesh.context().clock.draw_id()));
         let messages = messages.collect::<anyhow::Result<_>>()?;
@@ -33,12 +31,8 @@ impl TestBed {
     /// Like [`TestBed::deliver_batch`], for [messages](message), which may differ in type and context.
     ///
     /// # Errors
-    /// When two messages have the same key, or the test lacks `#[tokio::test(flavor = "multi_thread")]`.
+    /// When two messages have the same key.
     pub async fn deliver_message_batch(&self, messages: Vec<RawMessage>) -> anyhow::Result<Vec<Verdicts>> {
-        ensure!(
-            Handle::current().runtime_flavor() == RuntimeFlavor::MultiThread,
-            "a runtime with a single thread holds no write back: use #[tokio::test(flavor = \"multi_thread\")]"
-        );
         let mut verdicts = vec![Verdicts::new(); messages.len()];
         let (mut keys, mut deliveries, mut units) = (HashSet::new(), Vec::new(), Vec::new());
         for (index, raw) in messages.into_iter().enumerate() {
@@ -59,15 +53,12 @@ impl TestBed {
                 deliveries.push((index, subscriber, Arc::clone(&incoming), is_shared));
             }
         }
-        // An inbox remembers a failure, and holds nothing back in its next transactions. So each batch gets a new one.
-        let mut delivery = self.delivery.clone();
-        delivery.inbox = SqlInbox::new(self.pool().clone(), Arc::clone(self.mesh.context()));
-        let mut shared = delivery.deliver_batch(units).await.into_iter();
+        let mut shared = self.delivery.deliver_batch(units).await.into_iter();
         for (index, subscriber, incoming, is_shared) in deliveries {
             let ended = if is_shared { shared.next().flatten() } else { None };
             let verdict = match ended {
                 Some(verdict) => verdict,
-                None => delivery.deliver(&subscriber, &incoming, &mut Next::on_arrival(&incoming)).await.verdict,
+                None => self.delivery.deliver(&subscriber, &incoming, &mut Next::on_arrival(&incoming)).await.verdict,
             };
             verdicts[index].push((subscriber.name(), verdict));
         }

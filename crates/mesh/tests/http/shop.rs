@@ -72,7 +72,7 @@ async fn add(tx: &mut Tx, name: &str, amount: i64) -> Result<Reply, Problem> {
     )
     .bind(name)
     .bind(amount)
-    .fetch_one(&mut **tx)
+    .fetch_one(&mut *tx)
     .await?;
     let change_id = tx.derive_id("change");
     tx.publish(&TallyChanged { change_id, amount })?;
@@ -191,7 +191,7 @@ impl Operation for Stumble {
         let reply = add(tx, "stumbled", 1).await?;
         if i64::from(run) <= body.amount {
             let raise = format!("do $$ begin raise exception 'lost' using errcode = '{code}'; end $$");
-            sqlx::raw_sql(sqlx::AssertSqlSafe(raise)).execute(&mut **tx).await?;
+            sqlx::raw_sql(sqlx::AssertSqlSafe(raise)).execute(&mut *tx).await?;
         }
         Ok(reply)
     }

@@ -75,7 +75,7 @@ impl Operation for Book {
             return Err(Problem::bad_request("a pin is a number"));
         }
         let (id, insert) = (tx.derive_id("stay"), sqlx::query("insert into stay values ($1, $2, $3)"));
-        insert.bind(id).bind(room).bind(body["guest"].as_str()).execute(&mut **tx).await?;
+        insert.bind(id).bind(room).bind(body["guest"].as_str()).execute(&mut *tx).await?;
         tx.publish(&Opened { id, n: 0 })?;
         Ok(Reply::ok(&id))
     }
@@ -85,7 +85,7 @@ impl Operation for Book {
 async fn price(tx: &mut Tx, Opened { id, .. }: Opened) -> Result<Handled, Failure> {
     let price = "update stay set cents_seen = cents from room join rate on rate.id = rate_id
                  where name = room and stay.id = $1 returning cents_seen";
-    let cents: i32 = sqlx::query_scalar(price).bind(id).fetch_one(&mut **tx).await.or_reject()?;
+    let cents: i32 = sqlx::query_scalar(price).bind(id).fetch_one(&mut *tx).await.or_reject()?;
     tx.publish(&Answered { id, n: cents.try_into()? })?;
     Ok(Handled::Effect)
 }

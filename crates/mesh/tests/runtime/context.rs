@@ -17,9 +17,9 @@ use crate::world::{World, count, database, execute};
 #[subscriber("sum")]
 async fn sum(tx: &mut Tx, Opened { id, .. }: Opened) -> Result<Handled, Failure> {
     let enter = "select set_config('app.tenant', $1, true), set_config('role', 'pg_read_all_data', true)";
-    sqlx::query(enter).bind(tx.context(TENANT)?.to_string()).execute(&mut **tx).await?;
-    let sum: i64 = sqlx::query_scalar("select sum(n)::bigint from effect").fetch_one(&mut **tx).await?;
-    sqlx::query("set local role none").execute(&mut **tx).await?;
+    sqlx::query(enter).bind(tx.context(TENANT)?.to_string()).execute(&mut *tx).await?;
+    let sum: i64 = sqlx::query_scalar("select sum(n)::bigint from effect").fetch_one(&mut *tx).await?;
+    sqlx::query("set local role none").execute(&mut *tx).await?;
     tx.publish(&Answered { id, n: sum.try_into()? })?;
     Ok(Handled::Effect)
 }

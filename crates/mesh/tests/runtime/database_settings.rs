@@ -15,7 +15,7 @@ impl Timer for Isolation {
     const NAME: &'static str = "isolation";
 
     async fn tick(&self, tx: &mut Tx) -> Result<Progress, Failure> {
-        let level: String = sqlx::query_scalar("show transaction_isolation").fetch_one(&mut **tx).await?;
+        let level: String = sqlx::query_scalar("show transaction_isolation").fetch_one(&mut *tx).await?;
         assert_eq!(level, "read committed");
         Ok(Progress::Idle)
     }

@@ -14,7 +14,7 @@ const ONCE: Policy = Policy { attempts_max: 1, timeout: Duration::from_secs(7), 
 
 #[subscriber("divide", policy = ONCE)]
 async fn divide(divisor: &i32, tx: &mut Tx, _: Opened) -> Result<Handled, Failure> {
-    sqlx::query("select 1 / $1").bind(divisor).execute(&mut **tx).await?;
+    sqlx::query("select 1 / $1").bind(divisor).execute(&mut *tx).await?;
     Ok(Handled::Effect)
 }
 

@@ -235,19 +235,19 @@ impl Subscriber for AnswerOpened {
             .bind(received.metadata.id)
             .bind(id)
             .bind(i64::from(n))
-            .execute(&mut **tx)
+            .execute(&mut *tx)
             .await?;
         match self.act(&received) {
             Act::SwallowError => {
-                let _ = sqlx::query("select 1 / 0").execute(&mut **tx).await;
+                let _ = sqlx::query("select 1 / 0").execute(&mut *tx).await;
             }
             Act::Lock => {
-                sqlx::query(LOCK).execute(&mut **tx).await?;
+                sqlx::query(LOCK).execute(&mut *tx).await?;
             }
             Act::Linger(time) => hold_open(tx, time).await?,
             Act::TimeOutIn(statements) => {
                 fire_timeout();
-                sqlx::raw_sql(statements).execute(&mut **tx).await?;
+                sqlx::raw_sql(statements).execute(&mut *tx).await?;
             }
             act => return act.perform().await,
         }
@@ -256,7 +256,7 @@ impl Subscriber for AnswerOpened {
 }
 
 async fn hold_open(tx: &mut Tx, time: Duration) -> sqlx::Result<()> {
-    sqlx::query("select pg_sleep($1)").bind(time.as_secs_f64()).execute(&mut **tx).await.map(drop)
+    sqlx::query("select pg_sleep($1)").bind(time.as_secs_f64()).execute(&mut *tx).await.map(drop)
 }
 
 /// The service without subscribers.

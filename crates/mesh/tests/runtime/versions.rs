@@ -114,7 +114,7 @@ async fn answer(tx: &mut Tx, cause: &Metadata, id: Uuid, n: u32) -> Result<Handl
         .bind(cause.id)
         .bind(id)
         .bind(i64::from(n))
-        .execute(&mut **tx)
+        .execute(&mut *tx)
         .await?;
     Ok(Handled::Effect)
 }

@@ -31,7 +31,7 @@ impl BatchSubscriber for ListMany {
 
     async fn handle(&self, tx: &mut Tx, batch: &[Received<Opened>]) -> Result<Vec<Handled>, Failure> {
         if batch.iter().any(|it| it.event.n == 22) {
-            sqlx::query("select pg_advisory_xact_lock_shared(7)").execute(&mut **tx).await?;
+            sqlx::query("select pg_advisory_xact_lock_shared(7)").execute(&mut *tx).await?;
         }
         insert(tx, batch).await?;
         Ok(vec![Handled::Effect; batch.len()])
@@ -41,7 +41,7 @@ impl BatchSubscriber for ListMany {
 /// With [`answer_row`], a read model whose result depends on the order across its two events, also of different keys.
 #[subscriber("list", publishes![], read_model = "rows", reset = clear)]
 async fn open_row(tx: &mut Tx, received: Received<Opened>) -> Result<Handled, Failure> {
-    sqlx::query(LOCK).execute(&mut **tx).await?;
+    sqlx::query(LOCK).execute(&mut *tx).await?;
     insert(tx, &[received]).await?;
     Ok(Handled::Effect)
 }
@@ -49,7 +49,7 @@ async fn open_row(tx: &mut Tx, received: Received<Opened>) -> Result<Handled, Fa
 /// Multiplies the row that has the event's number, if that exists.
 #[subscriber("answer", publishes![], read_model = "rows")]
 async fn answer_row(tx: &mut Tx, event: Answered) -> Result<Handled, Failure> {
-    sqlx::query("update effect set n = n * 100 where n = $1").bind(i64::from(event.n)).execute(&mut **tx).await?;
+    sqlx::query("update effect set n = n * 100 where n = $1").bind(i64::from(event.n)).execute(&mut *tx).await?;
     Ok(Handled::Effect)
 }
 

@@ -11,7 +11,7 @@ impl Replay for Requests {
     async fn redo(&self, tx: &mut Tx, event: &StoredEvent) -> anyhow::Result<Redo> {
         if let Some(requested @ BookingRequested { booking_id, cents }) = event.decode() {
             let insert = sqlx::query("insert into booking (id, cents) values ($1, $2) on conflict do nothing");
-            if insert.bind(booking_id).bind(i64::from(cents)).execute(&mut **tx).await?.rows_affected() == 1 {
+            if insert.bind(booking_id).bind(i64::from(cents)).execute(&mut *tx).await?.rows_affected() == 1 {
                 tx.publish(&requested)?;
                 tx.schedule(&BookingExpired { booking_id }, PAY_WITHIN).await?;
             }

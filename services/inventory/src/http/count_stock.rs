@@ -50,16 +50,16 @@ impl Operation for CountStock {
     type Body = Count;
 
     async fn execute(&self, tx: &mut Tx, sku: Sku, count: Count) -> Result<Reply, Problem> {
-        match stock::lock(tx, &sku).await? {
+        match stock::lock(&mut *tx, &sku).await? {
             Some(stock) => {
                 let counted = stock.counted(count.on_hand).map_err(refused)?;
-                stock::update(tx, &counted).await?;
+                stock::update(&mut *tx, &counted).await?;
                 Ok(Reply::ok(&StockView::from(&counted)))
             }
             None => {
                 let location = format!("/stock/{sku}");
                 let counted = Stock::unknown(sku).counted(count.on_hand).map_err(refused)?;
-                stock::insert(tx, &counted).await?;
+                stock::insert(&mut *tx, &counted).await?;
                 Ok(Reply::created(location, &StockView::from(&counted)))
             }
         }

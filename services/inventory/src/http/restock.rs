@@ -46,11 +46,11 @@ impl Operation for Restock {
     type Body = Delivery;
 
     async fn execute(&self, tx: &mut Tx, sku: Sku, delivery: Delivery) -> Result<Reply, Problem> {
-        let stock = stock::lock(tx, &sku).await?.ok_or_else(|| no_such_sku(&sku))?;
+        let stock = stock::lock(&mut *tx, &sku).await?.ok_or_else(|| no_such_sku(&sku))?;
         let restocked = stock
             .restocked(delivery.quantity)
             .map_err(|refused| Problem::invalid(vec![FieldError::new("quantity", refused.to_string())]))?;
-        stock::update(tx, &restocked).await?;
+        stock::update(&mut *tx, &restocked).await?;
         Ok(Reply::ok(&StockView::from(&restocked)))
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use sqlx::PgConnection;
+use sqlx::PgExecutor;
 use sqlx::types::Json;
 use uuid::Uuid;
 
@@ -30,7 +30,7 @@ struct Inconsistent {
 ///
 /// # Errors
 /// When the statement fails or the row is not a valid reservation.
-pub async fn lock(connection: &mut PgConnection, order_id: Uuid) -> sqlx::Result<Option<Reservation>> {
+pub async fn lock(connection: impl PgExecutor<'_>, order_id: Uuid) -> sqlx::Result<Option<Reservation>> {
     let row = sqlx::query_as!(
         ReservationRow,
         r#"
@@ -51,7 +51,7 @@ pub async fn lock(connection: &mut PgConnection, order_id: Uuid) -> sqlx::Result
 /// # Errors
 /// A unique violation when another event for the order was handled concurrently: retry from a fresh read. Also when the
 /// statement fails.
-pub async fn insert(connection: &mut PgConnection, order_id: Uuid, reservation: &Reservation) -> sqlx::Result<()> {
+pub async fn insert(connection: impl PgExecutor<'_>, order_id: Uuid, reservation: &Reservation) -> sqlx::Result<()> {
     let Columns { state, reservation_id, lines } = Columns::of(reservation);
     sqlx::query!(
         "insert into reservation (order_id, state, reservation_id, lines) values ($1, $2, $3, $4)",
@@ -70,7 +70,7 @@ pub async fn insert(connection: &mut PgConnection, order_id: Uuid, reservation: 
 ///
 /// # Errors
 /// When the statement fails.
-pub async fn note_new(connection: &mut PgConnection, orders: &[(Uuid, Demand)]) -> sqlx::Result<HashSet<Uuid>> {
+pub async fn note_new(connection: impl PgExecutor<'_>, orders: &[(Uuid, Demand)]) -> sqlx::Result<HashSet<Uuid>> {
     let (order_ids, demands): (Vec<Uuid>, Vec<Json<&Demand>>) =
         orders.iter().map(|(order_id, demand)| (*order_id, Json(demand))).unzip();
     // Rows are inserted in id order, so concurrent transactions may wait for each other but cannot deadlock.
@@ -96,7 +96,7 @@ pub async fn note_new(connection: &mut PgConnection, orders: &[(Uuid, Demand)]) 
 /// # Errors
 /// When the statement fails; [`sqlx::Error::RowNotFound`] when the order is not in the state `from`.
 pub async fn advance(
-    connection: &mut PgConnection,
+    connection: impl PgExecutor<'_>,
     order_id: Uuid,
     from: &Reservation,
     to: &Reservation,
@@ -106,7 +106,7 @@ pub async fn advance(
 
 /// Like [`advance`], and also records the stock levels that the decision was based on. Only a capture reads them.
 pub(crate) async fn advance_by_stock(
-    connection: &mut PgConnection,
+    connection: impl PgExecutor<'_>,
     order_id: Uuid,
     from: &Reservation,
     to: &Reservation,
@@ -133,7 +133,7 @@ pub(crate) async fn advance_by_stock(
 }
 
 /// The stock levels that an order's reservation was decided on, if they were recorded.
-pub(crate) async fn stock_seen(connection: &mut PgConnection, order_id: Uuid) -> sqlx::Result<Option<Vec<Level>>> {
+pub(crate) async fn stock_seen(connection: impl PgExecutor<'_>, order_id: Uuid) -> sqlx::Result<Option<Vec<Level>>> {
     let seen = sqlx::query_scalar!(
         r#"select stock_seen as "seen: Json<Vec<Level>>" from reservation where order_id = $1"#,
         order_id

@@ -1,7 +1,7 @@
 //! The SQL for the `stock` table, which holds the level of each SKU.
 
 use events::Sku;
-use sqlx::PgConnection;
+use sqlx::PgExecutor;
 
 use super::changed;
 use crate::domain::{Demand, Level, Stock};
@@ -27,7 +27,7 @@ impl StockRow {
 ///
 /// # Errors
 /// When the statement fails or the row has an invalid SKU.
-pub async fn find(connection: &mut PgConnection, sku: &Sku) -> sqlx::Result<Option<Stock>> {
+pub async fn find(connection: impl PgExecutor<'_>, sku: &Sku) -> sqlx::Result<Option<Stock>> {
     let row =
         sqlx::query_as!(StockRow, "select sku, on_hand, reserved, version from stock where sku = $1", sku.as_str())
             .fetch_optional(connection)
@@ -39,7 +39,7 @@ pub async fn find(connection: &mut PgConnection, sku: &Sku) -> sqlx::Result<Opti
 ///
 /// # Errors
 /// Those of [`find`].
-pub async fn lock(connection: &mut PgConnection, sku: &Sku) -> sqlx::Result<Option<Stock>> {
+pub async fn lock(connection: impl PgExecutor<'_>, sku: &Sku) -> sqlx::Result<Option<Stock>> {
     let row = sqlx::query_as!(
         StockRow,
         "select sku, on_hand, reserved, version from stock where sku = $1 for update",
@@ -56,7 +56,7 @@ pub async fn lock(connection: &mut PgConnection, sku: &Sku) -> sqlx::Result<Opti
 ///
 /// # Errors
 /// Those of [`find`].
-pub async fn lock_demanded(connection: &mut PgConnection, demand: &Demand) -> sqlx::Result<Vec<Stock>> {
+pub async fn lock_demanded(connection: impl PgExecutor<'_>, demand: &Demand) -> sqlx::Result<Vec<Stock>> {
     // Statements over short arrays are planned at every call, which costs more than running them.
     if let [line] = demand.lines() {
         return Ok(lock(connection, &line.sku).await?.into_iter().collect());
@@ -83,7 +83,7 @@ pub async fn lock_demanded(connection: &mut PgConnection, demand: &Demand) -> sq
 /// # Errors
 /// When the statement fails; a constraint rejects reserving more than is on hand. [`sqlx::Error::RowNotFound`] when a SKU is
 /// unknown.
-pub async fn reserve(connection: &mut PgConnection, demand: &Demand) -> sqlx::Result<()> {
+pub async fn reserve(connection: impl PgExecutor<'_>, demand: &Demand) -> sqlx::Result<()> {
     if let [line] = demand.lines() {
         let reserve = sqlx::query!(
             "update stock set reserved = reserved + $2, version = version + 1, updated_at = now() where sku = $1",
@@ -113,7 +113,7 @@ pub async fn reserve(connection: &mut PgConnection, demand: &Demand) -> sqlx::Re
 /// # Errors
 /// When the statement fails; a constraint rejects releasing more than is reserved. [`sqlx::Error::RowNotFound`] when a SKU is
 /// unknown.
-pub async fn release(connection: &mut PgConnection, demand: &Demand) -> sqlx::Result<()> {
+pub async fn release(connection: impl PgExecutor<'_>, demand: &Demand) -> sqlx::Result<()> {
     let (skus, quantities) = columns(demand);
     let done = sqlx::query!(
         r#"
@@ -134,7 +134,7 @@ pub async fn release(connection: &mut PgConnection, demand: &Demand) -> sqlx::Re
 ///
 /// # Errors
 /// A unique violation when a concurrent request inserted the same SKU. Also when the statement fails.
-pub async fn insert(connection: &mut PgConnection, stock: &Stock) -> sqlx::Result<()> {
+pub async fn insert(connection: impl PgExecutor<'_>, stock: &Stock) -> sqlx::Result<()> {
     sqlx::query!(
         "insert into stock (sku, on_hand, reserved, version) values ($1, $2, $3, $4)",
         stock.sku.as_str(),
@@ -151,7 +151,7 @@ pub async fn insert(connection: &mut PgConnection, stock: &Stock) -> sqlx::Resul
 ///
 /// # Errors
 /// When the statement fails; [`sqlx::Error::RowNotFound`] when `stock` is not the next version.
-pub async fn update(connection: &mut PgConnection, stock: &Stock) -> sqlx::Result<()> {
+pub async fn update(connection: impl PgExecutor<'_>, stock: &Stock) -> sqlx::Result<()> {
     let done = sqlx::query!(
         "update stock set on_hand = $2, version = $3, updated_at = now() where sku = $1 and version + 1 = $3",
         stock.sku.as_str(),
@@ -164,7 +164,7 @@ pub async fn update(connection: &mut PgConnection, stock: &Stock) -> sqlx::Resul
 }
 
 /// Overwrites the stock of a SKU, for a replay.
-pub(crate) async fn overwrite(connection: &mut PgConnection, level: &Level) -> sqlx::Result<()> {
+pub(crate) async fn overwrite(connection: impl PgExecutor<'_>, level: &Level) -> sqlx::Result<()> {
     sqlx::query!(
         r#"
         insert into stock (sku, on_hand, reserved) values ($1, $2, $3)
@@ -183,7 +183,7 @@ pub(crate) async fn overwrite(connection: &mut PgConnection, level: &Level) -> s
 ///
 /// # Errors
 /// Those of [`find`].
-pub async fn list(connection: &mut PgConnection, after: &str, limit: i64) -> sqlx::Result<Vec<Stock>> {
+pub async fn list(connection: impl PgExecutor<'_>, after: &str, limit: i64) -> sqlx::Result<Vec<Stock>> {
     let rows = sqlx::query_as!(
         StockRow,
         "select sku, on_hand, reserved, version from stock where sku > $1 order by sku limit $2",

@@ -21,7 +21,7 @@ impl BatchSubscriber for NoteOrder {
         for Received { event: OrderCreated { order_id, lines, .. }, .. } in batch {
             demands.push((*order_id, Demand::of(lines).or_reject()?));
         }
-        let new = reservations::note_new(tx, &demands).await?;
+        let new = reservations::note_new(&mut *tx, &demands).await?;
         let mut handled = Vec::with_capacity(batch.len());
         for (received, (order_id, demand)) in batch.iter().zip(demands) {
             handled.push(if new.contains(&order_id) {

@@ -51,12 +51,12 @@ impl Operation for PlaceOrder {
         let created = OrderCreated { order_id, customer_id, total, lines: lines.clone() };
         let created_event_id = tx.publish(&created)?;
         let time = tx.original_time();
-        let order = store::insert_at(tx, order_id, placement, created_event_id, self.flow_deadline, time).await?;
+        let order = store::insert_at(&mut *tx, order_id, placement, created_event_id, self.flow_deadline, time).await?;
         Ok(reply(&order).awaiting(order_id))
     }
 
     async fn outcome(&self, tx: &mut Tx, order_id: &str) -> Result<Option<Reply>, Problem> {
-        let order = store::find(tx, order_id.parse().map_err(Problem::internal)?).await?;
+        let order = store::find(&mut *tx, order_id.parse().map_err(Problem::internal)?).await?;
         Ok(order.filter(|order| order.status != Status::Pending).map(|order| reply(&order)))
     }
 

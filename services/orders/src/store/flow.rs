@@ -1,6 +1,6 @@
 //! Queries on flow deadlines, which use the database's clock.
 
-use sqlx::{PgConnection, PgPool};
+use sqlx::{PgExecutor, PgPool};
 use uuid::Uuid;
 
 use crate::domain::Order;
@@ -19,7 +19,7 @@ pub struct OverdueFlow {
 ///
 /// # Errors
 /// When the statement fails.
-pub async fn lock_overdue(connection: &mut PgConnection, failed: &[Uuid]) -> sqlx::Result<Option<OverdueFlow>> {
+pub async fn lock_overdue(connection: impl PgExecutor<'_>, failed: &[Uuid]) -> sqlx::Result<Option<OverdueFlow>> {
     // Lock both rows: a row that is only joined is evaluated as of the start of the statement, so a flow that another replica
     // has just closed would be picked again. Every other change to a flow locks the order and then writes the flow; this
     // statement waits for neither lock, so it cannot deadlock with them.
@@ -43,7 +43,7 @@ pub async fn lock_overdue(connection: &mut PgConnection, failed: &[Uuid]) -> sql
 ///
 /// # Errors
 /// When the statement fails.
-pub async fn close_flow(connection: &mut PgConnection, order: &Order) -> sqlx::Result<()> {
+pub async fn close_flow(connection: impl PgExecutor<'_>, order: &Order) -> sqlx::Result<()> {
     sqlx::query!(
         "update flow_state set stage = $2, last_updated_at = now() where order_id = $1 and stage = 'open'",
         order.order_id,
@@ -58,7 +58,7 @@ pub async fn close_flow(connection: &mut PgConnection, order: &Order) -> sqlx::R
 ///
 /// # Errors
 /// When the statement fails.
-pub async fn count_overdue(connection: &mut PgConnection) -> sqlx::Result<i64> {
+pub async fn count_overdue(connection: impl PgExecutor<'_>) -> sqlx::Result<i64> {
     sqlx::query_scalar!(r#"select count(*) as "count!" from flow_state where stage = 'open' and deadline_at <= now()"#)
         .fetch_one(connection)
         .await

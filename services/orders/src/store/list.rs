@@ -1,6 +1,6 @@
 //! Pages of orders, newest first. The ids are time-ordered, so the last id of a page is where the next one begins.
 
-use sqlx::PgConnection;
+use sqlx::PgExecutor;
 use uuid::Uuid;
 
 use super::row::{OrderRow, select_orders};
@@ -20,7 +20,7 @@ pub struct Filter {
 /// # Errors
 /// When the statement fails or a row is not a valid order.
 pub async fn list(
-    connection: &mut PgConnection,
+    connection: impl PgExecutor<'_>,
     filter: Filter,
     before: Option<Uuid>,
     limit: i64,

@@ -92,10 +92,10 @@ async fn impatient(database: &TestDatabase) -> Transaction<'static, Postgres> {
 async fn a_locked_order_makes_others_wait() {
     let database = database().await;
     let mut first = impatient(&database).await;
-    let order = placed(&mut first, 1, ALICE, LATER).await;
+    let order = placed(&mut *first, 1, ALICE, LATER).await;
     first.commit().await.unwrap();
     let mut first = impatient(&database).await;
-    assert_eq!(lock(&mut first, order.order_id).await.unwrap(), Some(order.clone()));
+    assert_eq!(lock(&mut *first, order.order_id).await.unwrap(), Some(order.clone()));
     let waiting = lock(&mut *impatient(&database).await, order.order_id).await.unwrap_err();
     assert_eq!(waiting.as_database_error().and_then(DatabaseError::code).as_deref(), Some("55P03"), "{waiting}");
 }
@@ -113,9 +113,9 @@ async fn only_overdue_open_flows_are_taken_the_oldest_first() {
 
     let overdue = |n| OverdueFlow { order_id: Uuid::from_u128(n), created_event_id: Uuid::from_u128(n + 1000) };
     let mut first = impatient(&database).await;
-    assert_eq!(lock_overdue(&mut first, &[]).await.unwrap(), Some(overdue(3)));
+    assert_eq!(lock_overdue(&mut *first, &[]).await.unwrap(), Some(overdue(3)));
     let mut second = impatient(&database).await;
-    assert_eq!(lock_overdue(&mut second, &[]).await.unwrap(), Some(overdue(4)), "what is locked is skipped");
+    assert_eq!(lock_overdue(&mut *second, &[]).await.unwrap(), Some(overdue(4)), "what is locked is skipped");
     let mut third = impatient(&database).await;
     assert_eq!(lock_overdue(&mut third, &[]).await.unwrap(), None);
 }

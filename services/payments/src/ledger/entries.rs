@@ -1,7 +1,7 @@
 //! Converts ledger entries to and from rows, and lists them by page.
 
 use serde_json::{Value, json};
-use sqlx::PgConnection;
+use sqlx::PgExecutor;
 use time::OffsetDateTime;
 use uuid::Uuid;
 
@@ -64,7 +64,7 @@ pub(super) fn columns(entry: &Entry) -> sqlx::Result<(String, Value)> {
 /// # Errors
 /// When the statement fails or a row is not a valid entry.
 pub async fn entries(
-    connection: &mut PgConnection,
+    connection: impl PgExecutor<'_>,
     customer_id: Uuid,
     after: i64,
     limit: i64,

@@ -2,7 +2,7 @@
 
 use events::Money;
 use serde::{Deserialize, Serialize};
-use sqlx::PgConnection;
+use sqlx::PgExecutor;
 use sqlx::types::Json;
 use uuid::Uuid;
 
@@ -23,7 +23,7 @@ struct State {
 
 /// The account as of its newest snapshot.
 pub(super) async fn find(
-    connection: &mut PgConnection,
+    connection: impl PgExecutor<'_>,
     stream_id: &str,
     customer_id: Uuid,
 ) -> sqlx::Result<Option<Account>> {
@@ -45,7 +45,11 @@ pub(super) async fn find(
 }
 
 /// Stores the account when its version is one at which a snapshot is due.
-pub(super) async fn take_if_due(connection: &mut PgConnection, stream_id: &str, account: &Account) -> sqlx::Result<()> {
+pub(super) async fn take_if_due(
+    connection: impl PgExecutor<'_>,
+    stream_id: &str,
+    account: &Account,
+) -> sqlx::Result<()> {
     if account.version % EVERY != 0 {
         return Ok(());
     }

@@ -86,17 +86,17 @@ async fn a_load_starts_at_the_snapshot_unless_another_fold_made_it() {
 async fn of_two_writers_that_read_the_same_state_one_starts_over() {
     let database = database().await;
     let mut first = database.pool().begin().await.unwrap();
-    opened(&mut first, ALICE, 100).await;
+    opened(&mut *first, ALICE, 100).await;
     first.commit().await.unwrap();
 
     let mut first = database.pool().begin().await.unwrap();
     let mut second = database.pool().begin().await.unwrap();
-    let read_first = load(&mut first, ALICE).await.unwrap().unwrap();
-    let read_second = load(&mut second, ALICE).await.unwrap().unwrap();
+    let read_first = load(&mut *first, ALICE).await.unwrap().unwrap();
+    let read_second = load(&mut *second, ALICE).await.unwrap().unwrap();
     let entry = read_first.charge(Uuid::max(), &charge(1, 100)).unwrap();
-    append(&mut first, ALICE, Some(read_first), &entry).await.unwrap();
+    append(&mut *first, ALICE, Some(read_first), &entry).await.unwrap();
     first.commit().await.unwrap();
-    let lost = append(&mut second, ALICE, Some(read_second), &entry).await;
+    let lost = append(&mut *second, ALICE, Some(read_second), &entry).await;
     assert_eq!(violation(lost), ("23505".to_owned(), Some("event_store_pkey".to_owned())));
 }
 
@@ -104,11 +104,11 @@ async fn of_two_writers_that_read_the_same_state_one_starts_over() {
 async fn charged(pool: PgPool, n: u128, wait_in_line: bool) -> sqlx::Result<bool> {
     let mut transaction = pool.begin().await?;
     let account = match wait_in_line {
-        true => load_for_update(&mut transaction, ALICE).await?,
-        false => load(&mut transaction, ALICE).await?,
+        true => load_for_update(&mut *transaction, ALICE).await?,
+        false => load(&mut *transaction, ALICE).await?,
     };
     let Ok(entry) = account.unwrap().charge(Uuid::from_u128(n), &charge(n, 10)) else { return Ok(false) };
-    append(&mut transaction, ALICE, account, &entry).await?;
+    append(&mut *transaction, ALICE, account, &entry).await?;
     transaction.commit().await?;
     Ok(true)
 }

@@ -39,7 +39,7 @@ macro_rules! events {
 events!(Placed, Paid, Closed, Billed, Mailed);
 
 async fn note(tx: &mut Tx, work: &str, id: &str) -> Result<Handled, Failure> {
-    sqlx::query("insert into done (work, id) values ($1, $2::int)").bind(work).bind(id).execute(&mut **tx).await?;
+    sqlx::query("insert into done (work, id) values ($1, $2::int)").bind(work).bind(id).execute(&mut *tx).await?;
     Ok(Handled::Effect)
 }
 

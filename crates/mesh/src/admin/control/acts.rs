@@ -60,7 +60,7 @@ impl Acts<'_> {
         let effect = Effect::prepare(self.mesh.pool(), self.rules, self.sagas, &act.action).await?;
         let act_id = self.mesh.context().clock.draw_id();
         let request = ApplyRequest { act_id, who: String::new(), because: String::new(), act };
-        let mut tx = self.mesh.begin(EMITTER, act_id).await?;
+        let mut tx = self.mesh.begin_upkeep(EMITTER, act_id).await?;
         let preview = self.run(&mut tx, &request, effect).await;
         tx.rollback().await?;
         preview
@@ -97,7 +97,7 @@ impl Acts<'_> {
     /// Returns false if the act had been committed already.
     async fn commit(&self, request: &ApplyRequest) -> Result<bool, Refused> {
         let effect = Effect::prepare(self.mesh.pool(), self.rules, self.sagas, &request.act.action).await?;
-        let mut tx = self.mesh.begin(EMITTER, request.act_id).await?;
+        let mut tx = self.mesh.begin_upkeep(EMITTER, request.act_id).await?;
         let is_new = match tx.claim_act(request.act_id).await {
             Ok(true) => self.run(&mut tx, request, effect).await.map(|_| true),
             claimed => claimed.map_err(Refused::from),

@@ -56,7 +56,7 @@ pub(super) async fn reconcile(pool: &PgPool, request: ReconcileRequest) -> sqlx:
 /// Commits a probe event that has no subscribers. The caller looks for it in the stream.
 pub(super) async fn probe(mesh: &Mesh) -> Result<Probed, Refused> {
     let event_id = mesh.context().clock.draw_id();
-    let mut tx = mesh.begin("doctor", event_id).await?;
+    let mut tx = mesh.begin_upkeep("doctor", event_id).await?;
     tx.probe_route(event_id).map_err(|error| Refused::failed(&error))?;
     tx.commit().await?;
     Ok(Probed { event_id })

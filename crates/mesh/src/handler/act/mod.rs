@@ -60,7 +60,7 @@ pub(crate) async fn replay(
         }
         _ => return Ok(false),
     };
-    let mut tx = Tx::begin_root(&pool.clone().into(), context, EMITTER, metadata.id).await?;
+    let mut tx = Tx::begin_upkeep(&pool.clone().into(), context, EMITTER, metadata.id).await?;
     let again = tx.enter_act(metadata.id, metadata.correlation_id, FlowContext::of(metadata).headers().collect())?;
     if !tx.claim_act(metadata.id).await? {
         tx.rollback().await?;

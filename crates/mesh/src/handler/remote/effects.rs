@@ -150,7 +150,7 @@ pub(crate) fn is_plain(value: &str) -> bool {
 /// Applies effects in a transaction that handles an event.
 pub(crate) async fn apply(effects: Vec<Effect>, tx: &mut Tx) -> Result<(), Failure> {
     let mut changes = stage(effects, tx)?;
-    Ok(changes::apply(tx, &mut changes).await?)
+    Ok(changes::apply(tx.connection().await?, &mut changes).await?)
 }
 
 /// Stages the published events, and returns the changes to the scheduled ones, which the caller has to apply.

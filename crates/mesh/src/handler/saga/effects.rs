@@ -83,7 +83,9 @@ impl Effects {
                 Effect::Publish(event) => event.publish_in(tx)?,
                 Effect::StartFlow(event) => event.start_flow_in(tx)?,
                 Effect::Schedule(event, due) => event.schedule_in(tx, *due).await?,
-                Effect::Cancel(event_type, key) => _ = schedule::cancel(tx, &event_type.qualified_name(), key).await?,
+                Effect::Cancel(event_type, key) => {
+                    schedule::cancel(tx.connection().await?, &event_type.qualified_name(), key).await?;
+                }
             }
         }
         Ok(())

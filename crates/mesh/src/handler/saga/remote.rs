@@ -130,7 +130,7 @@ impl RemoteSaga {
         asked: Vec<Asked>,
     ) -> Result<Vec<Handled>, Failure> {
         let keys: Vec<String> = asked.iter().map(|it| it.read.key.clone()).collect();
-        let mut rows = LockedRows::load(tx, self.outline.name, &keys).await?;
+        let mut rows = LockedRows::load(tx.connection().await?, self.outline.name, &keys).await?;
         let (mut handled, mut changes, is_shared) = (Vec::new(), Vec::new(), tx.cause().is_none());
         for Asked { event, read, answer } in asked {
             if is_shared {
@@ -152,9 +152,9 @@ impl RemoteSaga {
                 None => Handled::NoEffect("state_unchanged"),
             });
         }
-        changes::apply(tx, &mut changes).await?;
+        changes::apply(tx.connection().await?, &mut changes).await?;
         rows.respell_ended(changes::spellings);
-        rows.save(tx, &self.outline, subscriber).await?;
+        rows.save(tx.connection().await?, &self.outline, subscriber).await?;
         Ok(handled)
     }
 

@@ -7,21 +7,16 @@ use tokio::time::{Instant, timeout};
 
 use crate::base::context::ServiceContext;
 use crate::base::history::Standing;
+use crate::base::isolation::Isolation;
 use crate::base::metrics;
 use crate::base::patience;
 use crate::outbox::handover::Handover;
 use crate::postgres::sessions::{Begin, Session, Sessions};
 
-/// The inbox and the outbox rely on row locks and fresh reads. Under a stricter default isolation level, transactions on
-/// unrelated keys would fail with serialization errors.
-macro_rules! begin_read_committed {
-    () => {
-        "begin isolation level read committed"
-    };
-}
+/// Begins a transaction of the runtime's own, whatever the database's default is. Those rely on row locks and fresh reads.
+pub(crate) const BEGIN: &str = "begin isolation level read committed";
 
-/// Begins a read-committed transaction, whatever the database's default is.
-pub(crate) const BEGIN: &str = begin_read_committed!();
+pub(super) const UPKEEP: Begin = Begin { general: BEGIN, without_timeout: BEGIN };
 
 /// Sets a statement timeout for a delivery, unless the role has one. Only the server can end a statement. A statement that
 /// never ends would hold its inbox claim forever, and each retry would wait for it on another connection until the pool is
@@ -29,28 +24,48 @@ pub(crate) const BEGIN: &str = begin_read_committed!();
 ///
 /// One minute matches the grace period of a timed-out execution. The setting is transaction-local, so it works through a pooler.
 macro_rules! begin_limited {
-    ($settings:literal) => {
+    ($begin:literal) => {
         Begin {
             general: concat!(
-                begin_read_committed!(),
-                $settings,
+                $begin,
                 "; select set_config('statement_timeout', '60s', true) where current_setting('statement_timeout') = '0'"
             ),
-            without_timeout: concat!(begin_read_committed!(), $settings, "; set local statement_timeout = '60s'"),
+            without_timeout: concat!($begin, "; set local statement_timeout = '60s'"),
         }
     };
 }
 
-pub(super) const ROOT: Begin = Begin { general: BEGIN, without_timeout: BEGIN };
-
-pub(super) const REACTION: Begin = begin_limited!("");
-
 /// Sets a short lock timeout: two shared transactions that lock the same rows in different orders would otherwise hold all
 /// their locks until the deadlock detector runs. A handler that times out is rerun alone, without this limit.
-pub(super) const SHARED: Begin = begin_limited!("; set local lock_timeout = '100ms'");
+///
+/// No constraint is deferred, or a later handler could repair the violation of an earlier one. A handler that needs the deferral
+/// fails here, and is rerun alone too.
+pub(super) const SHARED: Begin = begin_limited!(
+    "begin isolation level read committed; set local lock_timeout = '100ms'; set constraints all immediate"
+);
 
-/// The lock timeout that [`SHARED`] sets.
-pub(super) const SHARED_LOCK_TIMEOUT: Duration = Duration::from_millis(100);
+/// The statements that begin a transaction for one handler.
+pub(super) struct Alone {
+    pub(super) root: Begin,
+    pub(super) reaction: Begin,
+}
+
+impl Alone {
+    /// Begins at the isolation level that the application has chosen.
+    pub(super) fn of(context: &ServiceContext) -> Self {
+        macro_rules! alone {
+            ($begin:literal) => {
+                Self { root: Begin { general: $begin, without_timeout: $begin }, reaction: begin_limited!($begin) }
+            };
+        }
+        match context.isolation.get() {
+            None => alone!("begin"),
+            Some(Isolation::ReadCommitted) => alone!("begin isolation level read committed"),
+            Some(Isolation::RepeatableRead) => alone!("begin isolation level repeatable read"),
+            Some(Isolation::Serializable) => alone!("begin isolation level serializable"),
+        }
+    }
+}
 
 /// How long a request waits for the comparison of a restarted database with the stream.
 const VERIFICATION_TIMEOUT: Duration = Duration::from_secs(5);

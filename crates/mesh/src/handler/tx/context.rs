@@ -16,7 +16,7 @@ impl Tx {
     /// The values are headers of the event, such as `ce-ctxtenant`, so a redrive, a replay and a redo have them too. A cron run
     /// has none. Use `.ok()` for an optional value, and while flows from before the value existed are still running.
     ///
-    /// The setting in the example ends with its handler, also in a shared transaction. PostgreSQL applies no policy to a superuser
+    /// The handler in the example changes a setting, and so shares no transaction. PostgreSQL applies no policy to a superuser
     /// or a role with `bypassrls`.
     ///
     /// # Examples
@@ -28,7 +28,7 @@ impl Tx {
     /// /// Tells row-level security whose rows this handler may touch.
     /// async fn enter_tenant(tx: &mut Tx) -> Result<(), Failure> {
     ///     let tenant = tx.context(TENANT)?;
-    ///     sqlx::query("select set_config('app.tenant', $1, true)").bind(tenant).execute(&mut **tx).await?;
+    ///     sqlx::query("select set_config('app.tenant', $1, true)").bind(tenant).execute(&mut *tx).await?;
     ///     Ok(())
     /// }
     /// ```

@@ -43,11 +43,12 @@ impl FoundRows {
 impl Tx {
     /// Reads the recorded rows that a handler is about to find for its event or request.
     pub(crate) async fn find_rows(&mut self, input: &str) -> sqlx::Result<Option<FoundRows>> {
-        match self.context.recorded_tables.get().filter(|tables| tables.may_be_selected_by(input)) {
-            Some(tables) => {
-                self.unsent.send(&mut self.inner).await?;
-                FoundRows::read(&mut *self.inner, tables, input).await
-            }
+        if !self.context.recorded_tables.get().is_some_and(|tables| tables.may_be_selected_by(input)) {
+            return Ok(None);
+        }
+        self.send_deferred().await?;
+        match self.context.recorded_tables.get() {
+            Some(tables) => FoundRows::read(&mut *self.inner, tables, input).await,
             None => Ok(None),
         }
     }

@@ -2,9 +2,9 @@
 
 pub(crate) mod acting;
 mod begin;
-mod clean_up;
 mod context;
 pub(crate) mod deferred;
+mod executor;
 mod found_rows;
 pub(crate) mod limits;
 mod links;
@@ -17,11 +17,10 @@ mod shared;
 pub(crate) mod untyped;
 
 use std::collections::HashMap;
-use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use envelope::{Event, EventType, Metadata, SubjectError, Timestamp, TraceContext, ids};
-use sqlx::PgConnection;
 use tokio::time::Instant;
 use uuid::Uuid;
 
@@ -32,23 +31,30 @@ use crate::outbox::joining::{Joining, KeyRole, Way};
 use crate::outbox::{self, PublishError, StagedEvent};
 use crate::postgres::errors::is_outage;
 use crate::postgres::sessions::{CHECK, Session};
-use clean_up::CleanUp;
+use begin::Alone;
 use deferred::Unsent;
-use limits::Limits;
 use origin::Lineage;
 use repeat::Repeat;
+use shared::{Interrupt, Sharing};
 
 pub(crate) use begin::{BEGIN, Database, Worker, admit_request};
 pub(crate) use found_rows::FoundRows;
 pub use origin::Cause;
 pub(crate) use origin::Origin;
 pub(crate) use repeat::{REQUEST_DIGEST, StoredReply};
+pub(crate) use shared::{Interruption, Writes};
 
 /// A transaction on a service's database that can also publish events. The runtime commits it when the handler succeeds;
 /// dropping it uncommitted rolls everything back.
 ///
-/// It dereferences to the connection, so queries take `&mut **tx`. A write whose result is not read is faster through
-/// [`Tx::defer`].
+/// It is an executor of sqlx, so queries take `&mut *tx`, and a helper function takes `&mut Tx` or `impl PgExecutor<'_>`. A write
+/// whose result is not read is faster through [`Tx::defer`].
+///
+/// It also dereferences to the bare [`PgConnection`](sqlx::PgConnection), for a savepoint or a `COPY`. The runtime cannot see what
+/// is sent there, so a handler that takes it [shares no transaction](crate::Subscriber::SHARES_TRANSACTIONS).
+///
+/// It has the isolation level that the database, the role or the URL gave new connections when the service started. After a
+/// serialization failure or a deadlock, the handler runs again without using an attempt.
 ///
 /// Events passed to [`Tx::publish`] are staged in memory and inserted by one statement just before the commit, while the business
 /// statements hold their locks. For one key, outbox order is therefore commit order.
@@ -67,7 +73,7 @@ pub(crate) use repeat::{REQUEST_DIGEST, StoredReply};
 /// /// The row and the event are committed together, or not at all.
 /// async fn book(tx: &mut Tx, trip: String) -> Result<(), Failure> {
 ///     let id = tx.derive_id("booking");
-///     sqlx::query("insert into booking (id, trip) values ($1, $2)").bind(id).bind(&trip).execute(&mut **tx).await?;
+///     sqlx::query("insert into booking (id, trip) values ($1, $2)").bind(id).bind(&trip).execute(&mut *tx).await?;
 ///     tx.publish(&FlightBooked { trip })?;
 ///     Ok(())
 /// }
@@ -91,8 +97,8 @@ pub struct Tx {
     /// The names of the compensations to count if the transaction commits.
     compensations: Vec<&'static str>,
     /// Present when several handlers share this transaction.
-    clean_up: Option<CleanUp>,
-    limits: Limits,
+    sharing: Option<Sharing>,
+    interrupt: Interrupt,
     unsent: Unsent,
     pub(crate) repeat: Repeat,
 }
@@ -105,8 +111,19 @@ impl Tx {
         emitter: &str,
         root_id: Uuid,
     ) -> sqlx::Result<Self> {
-        let origin = Origin::root(root_id);
-        Ok(Self::around(database.begin(begin::ROOT, context).await?, database, context, emitter, origin))
+        let session = database.begin(Alone::of(context).root, context).await?;
+        Ok(Self::around(session, database, context, emitter, Origin::root(root_id)))
+    }
+
+    /// Like [`Tx::begin_root`], for work of the runtime's own, in which no handler runs.
+    pub(crate) async fn begin_upkeep(
+        database: &Database,
+        context: &Arc<ServiceContext>,
+        emitter: &str,
+        root_id: Uuid,
+    ) -> sqlx::Result<Self> {
+        let session = database.begin(begin::UPKEEP, context).await?;
+        Ok(Self::around(session, database, context, emitter, Origin::root(root_id)))
     }
 
     /// Begins a transaction that handles an event.
@@ -116,7 +133,8 @@ impl Tx {
         name: &str,
         cause: &Metadata,
     ) -> sqlx::Result<Self> {
-        Ok(Self::around(database.begin(begin::REACTION, context).await?, database, context, name, Origin::from(cause)))
+        let session = database.begin(Alone::of(context).reaction, context).await?;
+        Ok(Self::around(session, database, context, name, Origin::from(cause)))
     }
 
     fn around(inner: Session, database: &Database, context: &Arc<ServiceContext>, name: &str, origin: Origin) -> Self {
@@ -132,8 +150,8 @@ impl Tx {
             scheduled: Vec::new(),
             told: HashMap::new(),
             compensations: Vec::new(),
-            clean_up: None,
-            limits: Limits::new(),
+            sharing: None,
+            interrupt: Interrupt::default(),
             unsent: Unsent::default(),
             repeat: Repeat::default(),
         }
@@ -315,9 +333,12 @@ impl Tx {
 
     /// Derives an id for something that the handler creates, such as a payment or a refund. The id is the same whenever the
     /// handler runs again for the same cause, and differs for every `label`. A [`BatchSubscriber`](crate::BatchSubscriber)
-    /// uses [`Tx::derive_id_for`]: its events have no common cause, so this method would return the same id for all of them.
+    /// uses [`Tx::derive_id_for`]. If it calls this method instead, its batch is rolled back, and it gets one event at a time.
     #[must_use]
     pub fn derive_id(&self, label: &str) -> Uuid {
+        if matches!(self.origin, Origin::Batch) {
+            self.stop_sharing("it calls `derive_id`, which needs a single event, and not `derive_id_for`");
+        }
         let seed = self.origin.seed().unwrap_or_default();
         ids::derive_named(seed, &self.emitter, label)
     }
@@ -356,17 +377,19 @@ impl Tx {
     /// key decides.
     pub(crate) async fn commit(mut self) -> sqlx::Result<()> {
         self.send_deferred().await?;
-        // The last handler may have lowered `synchronous_commit`, which must not weaken the commit of the others' work.
-        let last = self.clean_up.as_mut().map(CleanUp::before_commit).unwrap_or_default();
+        let confirmation = self.confirmation();
+        // If the commit fails, the next shared transaction finds out whether the schema is the reason.
+        let doubt_schema = |_: &sqlx::Error| self.context.is_database_plain.store(false, Ordering::Relaxed);
         if self.staged.is_empty() {
-            self.database.sessions.commit_after(self.inner, if last.is_empty() { &[CHECK] } else { &last }).await?;
+            let last = [confirmation.unwrap_or(CHECK)];
+            self.database.sessions.commit_after(self.inner, &last).await.inspect_err(doubt_schema)?;
         } else {
             let positions = outbox::insert(&mut self.inner, &mut self.staged).await?;
             // A trigger may have dropped rows; then the handover is skipped.
             let is_whole = positions.len() == self.staged.len();
             let rows = self.staged.into_iter().zip(positions).collect();
             let committed = Committed { rows, visible_after: Instant::now() };
-            self.database.sessions.commit_after(self.inner, &last).await?;
+            self.database.sessions.commit_after(self.inner, confirmation.as_slice()).await.inspect_err(doubt_schema)?;
             if is_whole && self.database.handover.offer(committed) {
                 self.context.wake.notify_peers();
             } else {
@@ -384,23 +407,6 @@ impl Tx {
             Err(error @ sqlx::Error::Database(_)) if !is_outage(&error) => Ok(()),
             ended => ended,
         }
-    }
-}
-
-impl Deref for Tx {
-    type Target = PgConnection;
-
-    fn deref(&self) -> &PgConnection {
-        &self.inner
-    }
-}
-
-impl DerefMut for Tx {
-    /// Takes the connection, after the deferred writes have run.
-    fn deref_mut(&mut self) -> &mut PgConnection {
-        self.unsent.send_blocking(&mut self.inner, &self.context.links);
-        self.clean_up.iter_mut().for_each(CleanUp::connection_taken);
-        &mut self.inner
     }
 }
 

@@ -71,7 +71,7 @@ impl Tx {
         let due = self.counted_from_start(due);
         // Insert now instead of at the commit, so that a later cancellation in this transaction finds the row.
         self.scheduled.push((id, waiting.metadata.key.clone()));
-        schedule::insert(self, waiting, due).await?;
+        schedule::insert(self.connection().await?, waiting, due).await?;
         self.keep(Vec::new(), self.origin.seed());
         Ok(id)
     }
@@ -100,7 +100,7 @@ impl Tx {
     /// # Errors
     /// When the database fails.
     pub async fn cancel_scheduled<E: Event>(&mut self, key: &str) -> sqlx::Result<u64> {
-        schedule::cancel(self, &EventType::of::<E>().qualified_name(), key).await
+        schedule::cancel(self.connection().await?, &EventType::of::<E>().qualified_name(), key).await
     }
 }
 

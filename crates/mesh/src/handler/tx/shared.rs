@@ -1,91 +1,135 @@
-//! One transaction for several handlers, which run one after the other. Each handler's work is a *part*.
+//! One transaction for several handlers, which run one after the other.
+//!
+//! Nothing is reset between them. Instead a handler stays only while it is *plain*: neither its statements nor the schema can change
+//! the session, read the transaction's identity, catch an error or wait for the commit. Otherwise it is interrupted before its
+//! statement is sent, the transaction is rolled back, and the handler runs alone from then on.
 
-use std::sync::Arc;
+use std::future::poll_fn;
+use std::pin::pin;
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, OnceLock};
+use std::task::Poll;
 
-use super::clean_up::{CleanUp, Used};
+use futures_util::FutureExt;
+use sqlx::SqlStr;
+use tokio::time::Instant;
+
 use super::deferred::Unsent;
 use super::{Database, Origin, Tx, begin};
 use crate::base::context::ServiceContext;
+use crate::base::isolation::Isolation;
+use crate::base::plain;
 use crate::outbox::StagedEvent;
+use crate::postgres::errors::is_locked;
+
+/// Fails the transaction, so that the server refuses every later statement and frees its locks.
+const ABORT: &str =
+    "do $$ begin raise 'a handler has taken the connection, so it leaves its shared transaction'; end $$";
+
+/// A migration may run at any time, so the commit confirms what the handlers have relied on.
+const CONFIRM_PLAIN: &str = "select mesh.confirm_plain_schema()";
+
+/// The most statements that a transaction remembers as plain. A handler that builds its text has a new one each time.
+const REMEMBERED_MAX: usize = 32;
+
+/// Whether a shared transaction holds [deferred writes](Tx::defer) back.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Writes {
+    HeldBack,
+    /// Slower, but an error shows which handler has caused it.
+    AtOnce,
+}
+
+/// Why a shared transaction cannot commit.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum Interruption {
+    #[error("a handler is not plain")]
+    NotPlain,
+    #[error("a handler's statement failed")]
+    Failed,
+    #[error("a handler's statement could not get a lock in time")]
+    Blocked,
+    /// It may be the write of any handler so far.
+    #[error("a write that was held back failed")]
+    HeldWrite,
+}
+
+/// The first interruption of a transaction. The runtime watches it while a handler has borrowed the [`Tx`].
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Interrupt(Arc<OnceLock<Interruption>>);
+
+impl Interrupt {
+    pub(super) fn raise(&self, interruption: Interruption) {
+        self.0.get_or_init(|| interruption);
+    }
+
+    pub(super) fn raise_for(&self, error: &sqlx::Error) {
+        self.raise(if is_locked(error) { Interruption::Blocked } else { Interruption::Failed });
+    }
+
+    pub(super) fn check(&self) -> Result<(), Interruption> {
+        self.0.get().map_or(Ok(()), |interruption| Err(*interruption))
+    }
+
+    /// Waits for a handler. An interrupted one is dropped as soon as it waits, and its result is void even if it has caught the error.
+    pub(crate) async fn guard<F: Future>(&self, handler: F) -> Result<F::Output, Interruption> {
+        let mut handler = pin!(handler);
+        poll_fn(|context| {
+            let polled = handler.as_mut().poll(context);
+            match self.check() {
+                Ok(()) => polled.map(Ok),
+                Err(interruption) => Poll::Ready(Err(interruption)),
+            }
+        })
+        .await
+    }
+}
+
+/// The state of a shared transaction.
+#[derive(Debug)]
+pub(super) struct Sharing {
+    pub(super) begun: Instant,
+    /// The handler that is running. Between handlers, only the runtime uses the connection.
+    handler: Option<&'static str>,
+    /// Statements that handlers have sent. They are plain, and rely on a plain schema.
+    admitted: Vec<SqlStr>,
+}
 
 impl Tx {
-    /// Begins a transaction for several handlers. Statements before [`Tx::begin_parts`] belong to all of them.
-    pub(crate) async fn begin_shared(database: &Database, context: &Arc<ServiceContext>) -> sqlx::Result<Self> {
-        let mut session = database.begin(begin::SHARED, context).await?;
-        let clean_up = Some(CleanUp::prepare(&mut session).await?);
-        Ok(Self { clean_up, ..Self::around(session, database, context, "", Origin::Batch) })
+    /// Begins a transaction for several handlers. After any error, they have to run again in another one.
+    pub(crate) async fn begin_shared(
+        database: &Database,
+        context: &Arc<ServiceContext>,
+        writes: Writes,
+    ) -> sqlx::Result<Self> {
+        let session = database.begin(begin::SHARED, context).await?;
+        let sharing = Some(Sharing { begun: Instant::now(), handler: None, admitted: Vec::new() });
+        Ok(Self { sharing, unsent: Unsent::new(writes), ..Self::around(session, database, context, "", Origin::Batch) })
     }
 
-    /// Begins a shared transaction that holds deferred writes back, and may skip the survey of the schema. Its errors name no
-    /// culprit, so after any of them the caller has to run the handlers again in another kind of transaction.
-    pub(crate) async fn begin_optimistic(database: &Database, context: &Arc<ServiceContext>) -> sqlx::Result<Self> {
-        let mut session = database.begin(begin::SHARED, context).await?;
-        let clean_up = match CleanUp::reuse(&session) {
-            Some(clean_up) => clean_up,
-            None => CleanUp::prepare(&mut session).await?,
-        };
-        let tx = Self::around(session, database, context, "", Origin::Batch);
-        // A trigger that catches errors has to run during its own handler, where its time and its subtransactions are counted.
-        let unsent = if clean_up.schema_catches_errors() { Unsent::default() } else { Unsent::holding_writes() };
-        Ok(Self { clean_up: Some(clean_up), unsent, ..tx })
-    }
-
-    /// Gives each of the following parts a savepoint.
-    pub(crate) async fn begin_parts(&mut self) -> sqlx::Result<()> {
-        sqlx::raw_sql("savepoint part").execute(&mut *self.inner).await?;
-        Ok(())
-    }
-
-    /// Ends the previous part, if it is still open, and begins one for the handler `name`.
-    ///
-    /// # Errors
-    /// When the database fails, or the previous part cannot be completed; see [`Tx::keep_part`].
-    pub(crate) async fn begin_handler(&mut self, name: &str, origin: Origin) -> sqlx::Result<()> {
-        self.close_part().await?;
-        self.limits.handler_began();
+    /// Hands the transaction to the handler `name`, until [`Tx::end_handler`]. Run it under the returned guard.
+    pub(crate) fn begin_handler(&mut self, name: &'static str, origin: Origin) -> Interrupt {
+        if let Some(sharing) = &mut self.sharing {
+            sharing.handler = Some(name);
+        }
         self.emitter = format!("{}/{name}", self.context.name);
         self.origin = origin;
         self.trace = crate::base::telemetry::trace::current_context();
         self.staged_before = self.staged.len();
         self.told.clear();
-        Ok(())
+        self.interrupt.clone()
     }
 
-    /// Ends the open part. Its clean-up runs now if it has taken the connection, and is queued otherwise.
-    pub(super) async fn close_part(&mut self) -> sqlx::Result<()> {
-        if let Some(clean_up) = self.clean_up.as_mut().filter(|_| self.unsent.is_empty()) {
-            clean_up.run_quickly(&mut self.inner).await?;
+    pub(crate) fn end_handler(&mut self) {
+        if let Some(sharing) = &mut self.sharing {
+            sharing.handler = None;
         }
-        // After a handler that took the connection, the next is likely to take it too, and would block to send the clean-up.
-        if self.end_part() == Used::Connection {
-            self.send_deferred().await?;
-        }
-        Ok(())
-    }
-
-    /// Queues the clean-up that the open part needs.
-    fn end_part(&mut self) -> Used {
-        let Some((used, statements)) = self.clean_up.as_mut().map(CleanUp::end_part) else { return Used::Nothing };
-        statements.iter().for_each(|statement| self.unsent.push(statement));
-        used
     }
 
     /// Makes one event of a batch the cause of what its handler publishes, schedules and derives from now on.
     pub(crate) fn react_to(&mut self, cause: &envelope::Metadata) {
         self.origin = Origin::from(cause);
         self.trace = cause.trace.clone().or_else(crate::base::telemetry::trace::current_context);
-    }
-
-    /// Ends the open part, keeps its work and sets the next savepoint.
-    ///
-    /// # Errors
-    /// When the database fails, a deferred constraint is violated, or the handler swallowed a statement's error. The part must
-    /// then be rolled back.
-    pub(crate) async fn keep_part(&mut self) -> sqlx::Result<()> {
-        self.end_part();
-        self.unsent.push("release savepoint part");
-        self.unsent.push("savepoint part");
-        self.send_deferred().await
     }
 
     /// Whether the current handler has published or scheduled an event.
@@ -99,12 +143,81 @@ impl Tx {
         std::mem::take(&mut self.staged)
     }
 
-    /// Rolls the open part back to its savepoint, which also undoes its settings.
-    pub(crate) async fn roll_back_part(&mut self) -> sqlx::Result<()> {
-        self.clean_up.as_mut().map(CleanUp::end_part);
-        self.staged.truncate(self.staged_before);
-        self.told.clear();
-        sqlx::raw_sql("rollback to savepoint part").execute(&mut *self.inner).await?;
+    /// The handler that is running among others, if any.
+    pub(super) fn sharing_handler(&self) -> Option<&'static str> {
+        self.sharing.as_ref()?.handler
+    }
+
+    /// Interrupts a handler that is running among others, and keeps it alone from now on.
+    pub(super) fn stop_sharing(&self, reason: &str) {
+        if let Some(handler) = self.sharing_handler() {
+            self.context.runs_alone.record(handler, reason);
+            self.interrupt.raise(Interruption::NotPlain);
+        }
+    }
+
+    /// Lets a handler's statement pass, unless it must not run among others.
+    pub(super) async fn admit(&mut self, sql: &SqlStr) -> sqlx::Result<()> {
+        let Some(sharing) = self.sharing.as_ref().filter(|sharing| sharing.handler.is_some()) else { return Ok(()) };
+        if !sharing.admitted.contains(sql) && self.interrupt.check().is_ok() {
+            self.examine(sql).await.inspect_err(|error| self.interrupt.raise_for(error))?;
+        }
+        self.unless_interrupted().await
+    }
+
+    async fn examine(&mut self, sql: &SqlStr) -> sqlx::Result<()> {
+        if let Some(reason) = plain::why_not_plain(sql.as_str()) {
+            self.stop_sharing(&format!("it has a statement that {reason}"));
+        } else if let Some(reason) = self.why_database_is_not_plain().await? {
+            self.stop_sharing(&reason);
+        } else if let Some(sharing) = self.sharing.as_mut().filter(|sharing| sharing.admitted.len() < REMEMBERED_MAX) {
+            sharing.admitted.push(sql.clone());
+        }
         Ok(())
+    }
+
+    /// Only a handler's statement asks this, so a saga's pure steps share transactions in any database.
+    async fn why_database_is_not_plain(&mut self) -> sqlx::Result<Option<String>> {
+        if self.context.is_database_plain.load(Ordering::Relaxed) {
+            return Ok(None);
+        }
+        let isolation = match self.context.isolation.get() {
+            Some(isolation) => *isolation,
+            None => Isolation::of_session(&mut self.inner).await?,
+        };
+        if isolation != Isolation::ReadCommitted {
+            return Ok(Some(format!("the application's isolation level is {isolation}")));
+        }
+        let reason = sqlx::query_scalar!("select mesh.why_not_plain() as reason").fetch_one(&mut *self.inner).await?;
+        self.context.is_database_plain.store(reason.is_none(), Ordering::Relaxed);
+        Ok(reason)
+    }
+
+    /// Fails if the transaction is interrupted. It yields first, so that the guard drops the handler before that sees an error which
+    /// it would not get alone.
+    pub(super) async fn unless_interrupted(&mut self) -> sqlx::Result<()> {
+        let Err(interruption) = self.interrupt.check() else { return Ok(()) };
+        tokio::task::yield_now().await;
+        Err(interruption.into())
+    }
+
+    /// Gives the transaction up, because the runtime cannot see what a handler does with the bare connection.
+    ///
+    /// A dereference cannot wait, and the handler is dropped only when it waits itself. So [`ABORT`] is sent without waiting for
+    /// its answer. sqlx reads that before it sends anything else.
+    pub(super) fn abort_for_bare_connection(&mut self) {
+        self.stop_sharing("it takes the bare connection, as with `&mut **tx`, and not `&mut *tx`");
+        drop(sqlx::raw_sql(ABORT).execute(&mut *self.inner).now_or_never());
+    }
+
+    /// The statement that has to precede the commit, if any.
+    pub(super) fn confirmation(&self) -> Option<&'static str> {
+        self.sharing.as_ref().filter(|sharing| !sharing.admitted.is_empty()).map(|_| CONFIRM_PLAIN)
+    }
+}
+
+impl From<Interruption> for sqlx::Error {
+    fn from(interruption: Interruption) -> Self {
+        Self::Protocol(format!("the shared transaction is given up: {interruption}"))
     }
 }

@@ -14,7 +14,7 @@ use crate::PublishError;
 use crate::base::redaction::for_log;
 use crate::handler::tx::deferred::DeferError;
 use crate::handler::tx::scheduling::OutboxError;
-use crate::postgres::errors::{is_cancelled, is_conflict, is_outage};
+use crate::postgres::errors::{is_cancelled, is_conflict, is_outage, is_serialization_failure};
 
 mod kind;
 
@@ -66,8 +66,10 @@ pub struct FieldError {
 /// A race with another transaction that this one lost.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Race {
-    /// A serialization conflict, which a rerun from a fresh read resolves.
+    /// A serialization failure, which a rerun from a fresh read resolves.
     Serialization,
+    /// A deadlock, or a lock timeout.
+    Lock,
     /// A unique violation. If a rerun hits it again, it was not a race.
     UniqueKey,
     /// The answer to a COMMIT was lost. The idempotency key tells the next run whether it happened.
@@ -261,7 +263,13 @@ impl From<sqlx::Error> for Problem {
         }
         let race = is_conflict(&error).then(|| {
             let unique = error.as_database_error().is_some_and(sqlx::error::DatabaseError::is_unique_violation);
-            if unique { Race::UniqueKey } else { Race::Serialization }
+            if unique {
+                Race::UniqueKey
+            } else if is_serialization_failure(&error) {
+                Race::Serialization
+            } else {
+                Race::Lock
+            }
         });
         Self { race, ..Self::internal(error) }
     }

@@ -7,7 +7,6 @@ use sqlx::PgPool;
 use crate::base::context::ServiceContext;
 use crate::delivery::Outage;
 use crate::handler::tx::{Database, Worker};
-use batch::savepoints::SavepointPolicy;
 
 pub(crate) mod attempts;
 pub(crate) mod batch;
@@ -34,7 +33,6 @@ pub(crate) struct SqlInbox {
     pub(crate) pool: PgPool,
     database: Database,
     pub(crate) context: Arc<ServiceContext>,
-    pub(super) savepoints: Arc<SavepointPolicy>,
     lookups: Arc<remote::lookup::Lookups>,
     shortcuts: Arc<remote::shortcut::Shortcuts>,
     /// Outside calls are never made, and take their results from the capture.
@@ -48,7 +46,6 @@ impl SqlInbox {
             pool: database.pool().clone(),
             database,
             context,
-            savepoints: Arc::default(),
             lookups: Arc::default(),
             shortcuts: Arc::default(),
             is_replaying: false,

@@ -42,6 +42,14 @@ const HANDLER_TIMEOUT: Duration = Duration::from_secs(4);
 /// Only the server can end the statement of a handler that has timed out.
 const LIMIT_STATEMENTS: &str = "set local statement_timeout = '3s'";
 
+/// A rehearsal holds locks on live rows, so it must not wait long for others.
+const BEGIN_LETTERS: &str = "set local lock_timeout = '100ms'; savepoint letter";
+
+/// Stands in for the commit of one dead letter, whose rows the next one of its key has to find. Deferred constraints and triggers run,
+/// and the handler's role and settings end.
+const KEEP_LETTER: &str = "set constraints all immediate; set constraints all deferred; close all; discard temp; reset role; \
+                           reset all; release savepoint letter; set local lock_timeout = '100ms'; savepoint letter";
+
 /// The outcome, detail and events of one dead letter.
 type Ran = (&'static str, String, Vec<Event>);
 
@@ -58,7 +66,7 @@ impl SqlInbox {
         let letters = if registry.iter().any(|it| matches!(it.kind(), Kind::LibraryClaim | Kind::LibraryStep { .. })) {
             self.rehearse_each(registry, &plan.members).await
         } else {
-            let mut tx = Tx::begin_shared(&self.database, &self.context).await?;
+            let mut tx = self.begin_rehearsal().await?;
             let letters = self.rehearse_all(&mut tx, registry, &plan.members).await;
             tx.rollback().await?;
             letters
@@ -67,9 +75,14 @@ impl SqlInbox {
         letters.map(|letters| Rehearsal { not_run: plan.members.len() - letters.len(), letters, left_out })
     }
 
+    async fn begin_rehearsal(&self) -> sqlx::Result<Tx> {
+        let mut tx = Tx::begin_root(&self.database, &self.context, "", Uuid::nil()).await?;
+        sqlx::raw_sql(BEGIN_LETTERS).execute(&mut tx).await?;
+        Ok(tx)
+    }
+
     async fn rehearse_all(&self, tx: &mut Tx, registry: &Registry, ids: &[i64]) -> sqlx::Result<Vec<Rehearsed>> {
         let (begun, mut letters) = (Instant::now(), Vec::new());
-        tx.begin_parts().await?;
         for &id in ids.iter().take(LETTERS_MAX) {
             let Some(loaded) = LoadedLetter::peek(tx, id).await? else { continue };
             let Some(subscriber) = registry.named(&loaded.subscriber) else { continue };
@@ -84,8 +97,9 @@ impl SqlInbox {
             if begun.elapsed() > patience::limit(2 * SHARED_MAX) {
                 break;
             }
-            // After a part that was kept, this undoes nothing.
-            tx.roll_back_part().await?;
+            // After a dead letter that has succeeded, this undoes nothing.
+            tx.take_staged();
+            sqlx::raw_sql("rollback to savepoint letter").execute(&mut *tx).await?;
         }
         Ok(letters)
     }
@@ -118,8 +132,7 @@ impl SqlInbox {
             None => None,
         };
         let remote = prepared.remote_claim();
-        let mut tx = Tx::begin_shared(&self.database, &self.context).await?;
-        tx.begin_parts().await?;
+        let mut tx = self.begin_rehearsal().await?;
         let ran = self.rehearse_one(&mut tx, id, loaded, subscriber, Some(prepared)).await;
         tx.rollback().await?;
         let is_open = ran.as_ref().is_err_and(|failure| failure.error().is::<ProgramCommits>());
@@ -150,7 +163,7 @@ impl SqlInbox {
         let (name, incoming, attempt) = (subscriber.name(), loaded.incoming()?, loaded.attempts.unsigned_abs());
         let cause = incoming.metadata().map_err(|error| anyhow!(error.clone()))?;
         let prepared = prepared.map_or_else(|| Arc::clone(subscriber).prepare(&incoming, attempt), Ok)?;
-        tx.begin_handler(name, Origin::from(cause)).await?;
+        tx.begin_handler(name, Origin::from(cause));
         (tx.repeat.is_compared, tx.repeat.original_time) = (false, None);
         sqlx::raw_sql(LIMIT_STATEMENTS).execute(&mut **tx).await?;
         // Outside an operation, a discarded dead letter cannot be claimed.
@@ -163,8 +176,7 @@ impl SqlInbox {
             Step::Stop(Ended::Behind(event)) => return Ok(waits(event)),
             Step::Stop(_) => return Ok(("waits", "a redrive or a rebuild is running".to_owned(), Vec::new())),
         };
-        // This runs the deferred constraints, as the commit would.
-        tx.keep_part().await?;
+        sqlx::raw_sql(KEEP_LETTER).execute(&mut *tx).await?;
         let scheduled = scheduled(tx, cause, &format!("{}/{name}@", self.context.name)).await?;
         let staged =
             tx.take_staged().into_iter().map(|it| event(it.event_id, it.event_type, it.key, &it.payload, None));

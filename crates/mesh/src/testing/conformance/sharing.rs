@@ -28,7 +28,8 @@ pub(super) async fn check<G>(trial: &Trial<G>, messages: &[RawMessage], handled:
             });
         }
     }
-    if !has_shared {
+    // A handler that has turned out not to be plain is never tried in a batch again.
+    if !has_shared && trial.may_share() {
         let seen = "every sample fails or is too slow there, and would run twice under load: fix the handler, or let it opt out \
                     with `shares_transactions = false`";
         return trial.broken(Rule::Shared, seen);

@@ -53,7 +53,8 @@ impl<G> Trial<G> {
 
     /// Whether the subscriber's deliveries ever share a transaction.
     pub(super) fn may_share(&self) -> bool {
-        self.subscriber.may_share() && !self.subscriber.is_rate_limited()
+        let runs_alone = self.delivery.context.runs_alone.contains(self.subscriber.name());
+        self.subscriber.may_share() && !self.subscriber.is_rate_limited() && !runs_alone
     }
 
     /// Delivers messages in one transaction. Returns `None` for those that it leaves.

@@ -30,11 +30,11 @@ impl Operation for Buy {
 
     async fn execute(&self, tx: &mut Tx, n: i32, _: Value) -> Result<Reply, Problem> {
         let id = tx.derive_id("purchase");
-        sqlx::query("insert into purchase (id) values ($1)").bind(id).execute(&mut **tx).await?;
+        sqlx::query("insert into purchase (id) values ($1)").bind(id).execute(&mut *tx).await?;
         sqlx::query("update account set balance = balance - $2 where n = $1")
             .bind(n)
             .bind(self.0)
-            .execute(&mut **tx)
+            .execute(&mut *tx)
             .await?;
         tx.publish(&Opened { id, n: n.unsigned_abs() })?;
         Ok(Reply::ok(&id))
@@ -52,7 +52,7 @@ impl BatchSubscriber for Charge {
         for Received { event, metadata, .. } in batch {
             let charge =
                 sqlx::query_scalar("update account set balance = balance - price where n = $1 returning balance");
-            let balance: i32 = charge.bind(i64::from(event.n)).fetch_one(&mut **tx).await?;
+            let balance: i32 = charge.bind(i64::from(event.n)).fetch_one(&mut *tx).await?;
             assert!(balance >= 0, "the balance would be {balance}");
             tx.publish_for(metadata, &Answered { id: event.id, n: balance.unsigned_abs() })?;
         }

@@ -62,7 +62,7 @@ impl Subscriber for Broken {
             }
             Fault::EarlyCommit => {
                 insert(tx, event_id, id, count).await?;
-                sqlx::raw_sql("commit; begin").execute(&mut **tx).await?;
+                sqlx::raw_sql("commit; begin").execute(&mut *tx).await?;
             }
             Fault::SwallowedError => {
                 let _ = insert(tx, event_id, id, count).await;
@@ -70,7 +70,7 @@ impl Subscriber for Broken {
             Fault::RejectedError => insert(tx, event_id, id, count).await.or_reject()?,
             Fault::OnlyAlone => {
                 sqlx::query("select 1 / (current_setting('lock_timeout') <> '100ms')::integer")
-                    .execute(&mut **tx)
+                    .execute(&mut *tx)
                     .await?;
                 insert(tx, event_id, id, count).await?;
             }
@@ -104,7 +104,7 @@ impl BatchSubscriber for CountOpened {
         sqlx::query("insert into effect (event_id, key, n) select *, 1 from unnest($1::uuid[], $2::uuid[])")
             .bind(&ids)
             .bind(&keys)
-            .execute(&mut **tx)
+            .execute(&mut *tx)
             .await?;
         for received in batch {
             tx.publish_for(&received.metadata, &Answered { id: received.event.id, n: received.event.n })?;

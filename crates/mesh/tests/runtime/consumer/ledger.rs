@@ -75,7 +75,7 @@ async fn note(tx: &mut Tx, subscriber: &str, key: Uuid, n: u32) -> Result<Handle
     let note = "with noted as (insert into note (subscriber, key, n) values ($1, $2, $3))
                 select is_permanent from fault where (subscriber, key, n) = ($1, $2, $3)";
     let fault: Option<bool> =
-        sqlx::query_scalar(note).bind(subscriber).bind(key).bind(i64::from(n)).fetch_optional(&mut **tx).await?;
+        sqlx::query_scalar(note).bind(subscriber).bind(key).bind(i64::from(n)).fetch_optional(&mut *tx).await?;
     match fault {
         None => Ok(Handled::Effect),
         Some(true) => Err(Failure::Reject(anyhow::anyhow!("a lasting fault"))),

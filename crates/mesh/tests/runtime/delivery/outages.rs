@@ -37,7 +37,7 @@ impl Subscriber for Interrupted {
     const NAME: &'static str = "interrupted";
 
     async fn handle(&self, tx: &mut Tx, _: Received<Opened>) -> Result<Handled, Failure> {
-        let lost = sqlx::raw_sql(self.outage).execute(&mut **tx).await.unwrap_err();
+        let lost = sqlx::raw_sql(self.outage).execute(&mut *tx).await.unwrap_err();
         match self.passed_on {
             PassedOn::AsIs => Err(lost)?,
             PassedOn::InContext => Err(anyhow::Error::from(lost).context("read the account"))?,

@@ -29,7 +29,7 @@ impl Subscriber for Statement {
         let Opened { id, n } = received.event;
         let failing = self.entered.fetch_add(1, Ordering::SeqCst) < self.times;
         let sql = if failing { self.failing } else { "select 1" };
-        let ran = sqlx::raw_sql(AssertSqlSafe(sql)).execute(&mut **tx).await;
+        let ran = sqlx::raw_sql(AssertSqlSafe(sql)).execute(&mut *tx).await;
         if !self.swallowed {
             ran?;
         }
@@ -101,7 +101,7 @@ impl Subscriber for Impatient {
     const NAME: &'static str = "impatient";
 
     async fn handle(&self, tx: &mut Tx, _: Received<Opened>) -> Result<Handled, Failure> {
-        let slow = sqlx::raw_sql("select pg_sleep(1); select 1 / 0").execute(&mut **tx);
+        let slow = sqlx::raw_sql("select pg_sleep(1); select 1 / 0").execute(&mut *tx);
         tokio::time::timeout(GIVES_UP_AFTER, slow).await??;
         Ok(Handled::Effect)
     }
@@ -140,11 +140,11 @@ impl Subscriber for Misbound {
     async fn handle(&self, tx: &mut Tx, received: Received<Opened>) -> Result<Handled, Failure> {
         // A connection prepares a statement for the values of its first use.
         let query = || sqlx::query("select $1::bigint");
-        query().bind(1_i64).execute(&mut **tx).await?;
+        query().bind(1_i64).execute(&mut *tx).await?;
         match received.event.n {
-            1 => sqlx::query("select $1::int, $2::int").bind(1).execute(&mut **tx).await.map(drop)?,
-            2 => query().bind(1_i64).bind(2_i64).execute(&mut **tx).await.map(drop)?,
-            3 => query().bind(1_i32).execute(&mut **tx).await.map(drop)?,
+            1 => sqlx::query("select $1::int, $2::int").bind(1).execute(&mut *tx).await.map(drop)?,
+            2 => query().bind(1_i64).bind(2_i64).execute(&mut *tx).await.map(drop)?,
+            3 => query().bind(1_i32).execute(&mut *tx).await.map(drop)?,
             _ => tx.defer("delete from effect where n = $1").await?,
         }
         Ok(Handled::Effect)

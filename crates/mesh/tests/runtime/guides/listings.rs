@@ -33,7 +33,7 @@ async fn list_orders(tx: &mut Tx, body: Page) -> Result<Reply, Problem> {
     tx.continue_flow_of(&page.id.to_string())?;
     tx.publish(&page)?;
     let query = sqlx::query_as("select id, euros from orders where id > $1 order by id limit 100 for share");
-    let rows: Vec<(Uuid, i32)> = query.bind(body.after.unwrap_or_default()).fetch_all(&mut **tx).await?;
+    let rows: Vec<(Uuid, i32)> = query.bind(body.after.unwrap_or_default()).fetch_all(&mut *tx).await?;
     for &(id, euros) in &rows {
         tx.publish(&Listed { id, euros })?;
     }

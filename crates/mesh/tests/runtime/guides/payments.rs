@@ -86,14 +86,14 @@ fn tenant(request: &RequestHead) -> Result<FlowContext, Problem> {
 #[operation("request-payment", publishes![PaymentRequested], context = tenant, outcome = paid)]
 async fn request_payment(tx: &mut Tx, body: NewPayment) -> Result<Reply, Problem> {
     let insert = sqlx::query("insert into payment (trip_id, tenant) values ($1, $2)");
-    insert.bind(body.trip_id).bind(tx.context(TENANT)?).execute(&mut **tx).await?;
+    insert.bind(body.trip_id).bind(tx.context(TENANT)?).execute(&mut *tx).await?;
     tx.publish(&PaymentRequested { trip_id: body.trip_id, cents: body.cents })?;
     Ok(Reply::accepted(&"pending").awaiting(body.trip_id))
 }
 
 async fn paid(tx: &mut Tx, trip_id: &str) -> Result<Option<Reply>, Problem> {
     let select = sqlx::query("select 1 from payment where trip_id = $1::uuid and is_paid");
-    Ok(select.bind(trip_id).fetch_optional(&mut **tx).await?.map(|_| Reply::ok(&"paid")))
+    Ok(select.bind(trip_id).fetch_optional(&mut *tx).await?.map(|_| Reply::ok(&"paid")))
 }
 
 #[derive(Clone, serde::Deserialize)]
@@ -105,9 +105,9 @@ struct Notice {
 async fn note_payment(tx: &mut Tx, notice: Notice) -> Result<Reply, Problem> {
     tx.continue_flow_of(&notice.trip_id.to_string())?;
     let known = sqlx::query("select 1 from payment where trip_id = $1").bind(notice.trip_id);
-    known.fetch_optional(&mut **tx).await?.ok_or_else(|| Problem::conflict("no such payment yet"))?;
+    known.fetch_optional(&mut *tx).await?.ok_or_else(|| Problem::conflict("no such payment yet"))?;
     let pay = sqlx::query("update payment set is_paid = true where trip_id = $1 and not is_paid");
-    if pay.bind(notice.trip_id).execute(&mut **tx).await?.rows_affected() > 0 {
+    if pay.bind(notice.trip_id).execute(&mut *tx).await?.rows_affected() > 0 {
         tx.publish(&PaymentReceived { trip_id: notice.trip_id })?;
     }
     Ok(Reply::no_content())
@@ -148,7 +148,7 @@ async fn abandon(tx: &mut Tx, payment: PaymentRequested, gave_up: GaveUp) -> Res
 
 async fn record_charge(tx: &mut Tx, payment: PaymentRequested, charge: Charge) -> Result<Handled, Failure> {
     let update = sqlx::query("update payment set charge_id = $1 where trip_id = $2");
-    update.bind(charge.id).bind(payment.trip_id).execute(&mut **tx).await?;
+    update.bind(charge.id).bind(payment.trip_id).execute(&mut *tx).await?;
     if charge.declined {
         tx.publish(&CardDeclined { trip_id: payment.trip_id })?;
     }
@@ -164,7 +164,7 @@ async fn start_deadline(tx: &mut Tx, payment: PaymentRequested) -> Result<Handle
 #[subscriber("check-deadline", publishes![PaymentMissed])]
 async fn check_deadline(tx: &mut Tx, due: PaymentDue) -> Result<Handled, Failure> {
     let unpaid = sqlx::query("select 1 from payment where trip_id = $1 and not is_paid for update");
-    if unpaid.bind(due.trip_id).fetch_optional(&mut **tx).await?.is_none() {
+    if unpaid.bind(due.trip_id).fetch_optional(&mut *tx).await?.is_none() {
         return Ok(Handled::NoEffect("paid"));
     }
     tx.publish(&PaymentMissed { trip_id: due.trip_id })?;

@@ -27,21 +27,21 @@ fn tenant(request: &RequestHead) -> Result<FlowContext, Problem> {
 async fn report(tx: &mut Tx, report_id: &str) -> Result<Option<Reply>, Problem> {
     enter_tenant(tx).await?;
     let report = sqlx::query_scalar("select body from report where report_id = $1::uuid").bind(report_id);
-    Ok(report.fetch_optional(&mut **tx).await?.map(|body: String| Reply::ok(&body)))
+    Ok(report.fetch_optional(&mut *tx).await?.map(|body: String| Reply::ok(&body)))
 }
 
 #[subscriber("write-report", publishes![])]
 async fn write_report(tx: &mut Tx, event: ReportRequested) -> Result<Handled, Failure> {
     enter_tenant(tx).await?;
     let insert = sqlx::query("insert into report (report_id, body) values ($1, $2)");
-    insert.bind(event.report_id).bind(format!("for {}", tx.context(TENANT)?)).execute(&mut **tx).await?;
+    insert.bind(event.report_id).bind(format!("for {}", tx.context(TENANT)?)).execute(&mut *tx).await?;
     Ok(Handled::Effect)
 }
 
 /// Tells row-level security whose rows this handler may touch.
 async fn enter_tenant(tx: &mut Tx) -> anyhow::Result<()> {
     let tenant = tx.context(TENANT)?;
-    sqlx::query("select set_config('app.tenant', $1, true)").bind(tenant).execute(&mut **tx).await?;
+    sqlx::query("select set_config('app.tenant', $1, true)").bind(tenant).execute(&mut *tx).await?;
     Ok(())
 }
 

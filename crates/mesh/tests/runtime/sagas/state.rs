@@ -28,7 +28,7 @@ impl Lines {
     async fn add(&mut self, tx: &mut Tx, received: &Received<Added>) -> Result<Handled, Failure> {
         self.lines.push(received.event.text.clone());
         let insert = sqlx::query("insert into effect (event_id, key, n) values ($1, $1, 1 / length($2))");
-        insert.bind(received.metadata.id).bind(&received.event.text).execute(&mut **tx).await?;
+        insert.bind(received.metadata.id).bind(&received.event.text).execute(&mut *tx).await?;
         Ok(Handled::Effect)
     }
 

@@ -64,7 +64,7 @@ async fn slow_down(world: &World) -> Transaction<'static, Postgres> {
 async fn note(tx: &mut Tx, id: Uuid, n: u32) -> Result<Handled, Failure> {
     let note = "insert into effect (event_id, key, n) select $1, $1, $2
                 from pg_sleep(case when $2 = 0 or pg_try_advisory_xact_lock_shared(7) then 0 else 0.05 end)";
-    sqlx::query(note).bind(id).bind(i64::from(n)).execute(&mut **tx).await?;
+    sqlx::query(note).bind(id).bind(i64::from(n)).execute(&mut *tx).await?;
     Ok(Handled::Effect)
 }
 
@@ -161,7 +161,7 @@ async fn a_tenant_with_a_backlog_on_many_keys_holds_up_no_other() {
     #[subscriber("fair", fairness = Fairness::among(TENANT), shares_transactions = false)]
     async fn fair(tx: &mut Tx, Opened { id, n }: Opened) -> Result<Handled, Failure> {
         if n != CALM {
-            sqlx::query("select pg_advisory_xact_lock_shared(7)").execute(&mut **tx).await?;
+            sqlx::query("select pg_advisory_xact_lock_shared(7)").execute(&mut *tx).await?;
         }
         note(tx, id, n).await
     }

@@ -80,7 +80,7 @@ async fn reads_see_earlier_writes() -> (i64, i64) {
         Box::pin(async move {
             tx.defer("insert into seen (n) values ($1)").bind(n).await?;
             if n % 7 == 0 {
-                let own = sqlx::query("select from seen where n = $1").bind(n).fetch_optional(&mut **tx).await?;
+                let own = sqlx::query("select from seen where n = $1").bind(n).fetch_optional(&mut *tx).await?;
                 tx.defer("update seen set found = $2::text where n = $1").bind(n).bind(own.is_some()).await?;
             }
             Ok(())
@@ -134,7 +134,7 @@ async fn a_write_that_changes_another_number_of_rows_fails_its_own_delivery() {
     let world = handle("", |tx, n| {
         Box::pin(async move {
             if n == 71 {
-                sqlx::query("select").execute(&mut **tx).await?;
+                sqlx::query("select").execute(&mut *tx).await?;
             }
             tx.defer("insert into seen (n) values ($1)").bind(n).await?;
             Ok(tx.defer("update seen set found = '' where n = $1 and n <> 70").bind(n).rows(1).await?)

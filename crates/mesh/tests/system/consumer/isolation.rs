@@ -23,7 +23,7 @@ impl<const SHARES: bool> Subscriber for Statements<SHARES> {
 
     async fn handle(&self, tx: &mut Tx, received: Received<Opened>) -> Result<Handled, Failure> {
         let statements = self.0.replace("$n", &received.event.n.to_string());
-        let ran = sqlx::raw_sql(AssertSqlSafe(statements)).execute(&mut **tx).await;
+        let ran = sqlx::raw_sql(AssertSqlSafe(statements)).execute(&mut *tx).await;
         ran.map(|_| Handled::Effect).map_err(|error| Failure::Reject(error.into()))
     }
 }

@@ -44,7 +44,7 @@ impl Subscriber for Record {
             .bind(received.metadata.id)
             .bind(received.event.id)
             .bind(i64::from(received.event.n))
-            .execute(&mut **tx)
+            .execute(&mut *tx)
             .await?;
         Ok(Handled::Effect)
     }

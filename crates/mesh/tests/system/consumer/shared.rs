@@ -258,7 +258,7 @@ impl BatchSubscriber for AnswerMany {
             .bind(events)
             .bind(keys)
             .bind(numbers)
-            .execute(&mut **tx)
+            .execute(&mut *tx)
             .await?;
         for received in batch {
             let Opened { id, n } = received.event;

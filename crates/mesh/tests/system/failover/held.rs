@@ -66,7 +66,7 @@ impl Fault {
             .bind(received.metadata.id)
             .bind(received.event.id)
             .bind(i64::from(received.event.n))
-            .execute(&mut **tx)
+            .execute(&mut *tx)
             .await?;
         Ok(())
     }

@@ -68,7 +68,7 @@ impl Subscriber for Pay {
 
     async fn handle(&self, tx: &mut Tx, received: Received<Billed>) -> Result<Handled, Failure> {
         let Billed { id, amount } = received.event;
-        let balance: i64 = sqlx::query_scalar(BALANCE).fetch_one(&mut **tx).await?;
+        let balance: i64 = sqlx::query_scalar(BALANCE).fetch_one(&mut *tx).await?;
         if balance < amount.into() {
             tx.publish(&Declined { id })?;
             return Ok(Handled::Effect);
@@ -117,9 +117,9 @@ impl Timer for Expire {
 
     async fn tick(&self, tx: &mut Tx) -> Result<Progress, Failure> {
         let due = sqlx::query_scalar("select id from due where outcome is null limit 1 for update");
-        let Some(id) = due.fetch_optional(&mut **tx).await? else { return Ok(Progress::Idle) };
+        let Some(id) = due.fetch_optional(&mut *tx).await? else { return Ok(Progress::Idle) };
         let outcome = if tx.publish(&Declined { id }).is_ok() { "fired" } else { "refused" };
-        sqlx::query("update due set outcome = $2 where id = $1").bind(id).bind(outcome).execute(&mut **tx).await?;
+        sqlx::query("update due set outcome = $2 where id = $1").bind(id).bind(outcome).execute(&mut *tx).await?;
         Ok(Progress::More)
     }
 }

@@ -10,12 +10,12 @@ use super::*;
 
 #[subscriber("list-declines", publishes![], reset = clear)]
 async fn list_declines(tx: &mut Tx, _: PaymentDeclined) -> Result<Handled, Failure> {
-    sqlx::query("insert into decline values (1)").execute(&mut **tx).await?;
+    sqlx::query("insert into decline values (1)").execute(&mut *tx).await?;
     Ok(Handled::Effect)
 }
 
 async fn clear(tx: &mut Tx) -> Result<(), Failure> {
-    sqlx::query("truncate decline").execute(&mut **tx).await?;
+    sqlx::query("truncate decline").execute(&mut *tx).await?;
     Ok(())
 }
 

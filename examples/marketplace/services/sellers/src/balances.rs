@@ -19,7 +19,7 @@ pub(crate) async fn debit_seller(tx: &mut Tx, event: PayoutReversed) -> Result<H
 }
 
 async fn clear(tx: &mut Tx) -> Result<(), Failure> {
-    sqlx::query("delete from balance").execute(&mut **tx).await?;
+    sqlx::query("delete from balance").execute(&mut *tx).await?;
     Ok(())
 }
 
@@ -28,7 +28,7 @@ async fn add(tx: &mut Tx, seller: &str, cents: i64) -> Result<Handled, Failure> 
         "insert into balance (seller, cents) values ($1, $2)
          on conflict (seller) do update set cents = balance.cents + excluded.cents",
     );
-    upsert.bind(seller).bind(cents).execute(&mut **tx).await?;
+    upsert.bind(seller).bind(cents).execute(&mut *tx).await?;
     Ok(Handled::Effect)
 }
 

@@ -8,7 +8,7 @@ pub(crate) async fn answer_offer(tx: &mut Tx, event: PartOffered) -> Result<Hand
     let PartOffered { part_id, order_id, share } = event;
     let reserve =
         "insert into reservation (part_id) select $1 where not exists (select from absence where seller = $2)";
-    if sqlx::query(reserve).bind(part_id).bind(&share.seller).execute(&mut **tx).await?.rows_affected() == 1 {
+    if sqlx::query(reserve).bind(part_id).bind(&share.seller).execute(&mut *tx).await?.rows_affected() == 1 {
         tx.publish(&PartAccepted::new(order_id, share))?;
     } else {
         tx.publish(&PartRefused::new(order_id, share))?;

@@ -52,7 +52,7 @@ async fn a_locked_order_makes_others_wait() {
     let database = database().await;
     insert(&mut database.pool().acquire().await.unwrap(), ORDER, &noted()).await.unwrap();
     let mut first = impatient(&database).await;
-    assert_eq!(lock(&mut first, ORDER).await.unwrap(), Some(noted()));
+    assert_eq!(lock(&mut *first, ORDER).await.unwrap(), Some(noted()));
     assert_eq!(violation(lock(&mut *impatient(&database).await, ORDER).await).0, "55P03");
 }
 

@@ -84,22 +84,22 @@ async fn locked_stock_makes_others_wait() {
     counted(&mut database.pool().acquire().await.unwrap(), "cup", 5).await;
     let (cup, one) = (sku("cup"), demand(&[("cup", 1)]));
     let mut first = impatient(&database).await;
-    assert!(lock(&mut first, &cup).await.unwrap().is_some());
+    assert!(lock(&mut *first, &cup).await.unwrap().is_some());
     assert_eq!(violation(lock_demanded(&mut *impatient(&database).await, &one).await).0, "55P03");
     // A drop only queues the rollback, which may then come after the next transaction's lock timeout.
     first.rollback().await.unwrap();
     let mut first = impatient(&database).await;
-    assert_eq!(lock_demanded(&mut first, &one).await.unwrap().len(), 1);
+    assert_eq!(lock_demanded(&mut *first, &one).await.unwrap().len(), 1);
     assert_eq!(violation(lock(&mut *impatient(&database).await, &cup).await).0, "55P03");
 }
 
 /// One order in a transaction of its own: all lines or none.
 async fn ordered(pool: PgPool, demand: Demand) -> sqlx::Result<bool> {
     let mut transaction = pool.begin().await?;
-    let stock = lock_demanded(&mut transaction, &demand).await?;
+    let stock = lock_demanded(&mut *transaction, &demand).await?;
     let served = allocate(&demand, &stock).is_ok();
     if served {
-        reserve(&mut transaction, &demand).await?;
+        reserve(&mut *transaction, &demand).await?;
     }
     transaction.commit().await?;
     Ok(served)

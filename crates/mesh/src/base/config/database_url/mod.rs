@@ -54,7 +54,7 @@ impl DatabaseUrl {
         self.plain_options(application_name)
             .extra_float_digits(2)
             .options([("idle_in_transaction_session_timeout", patience::limit(IDLE_IN_TRANSACTION).as_millis())])
-            // For single statements. Transactions set the level explicitly, which also works through a pooler.
+            // For the runtime's single statements. Transactions name their level, which for a handler is the application's.
             .options([("default_transaction_isolation", "read committed")])
     }
 

@@ -10,9 +10,9 @@ mod unsent;
 use futures_util::future::BoxFuture;
 use sqlx::error::BoxDynError;
 use sqlx::postgres::PgArguments;
-use sqlx::{Arguments, Encode, Postgres, Type};
+use sqlx::{Arguments, Encode, Postgres, SqlStr, Type};
 
-use super::Tx;
+use super::{Interruption, Tx};
 use literal::Literal;
 
 pub(super) use unsent::Unsent;
@@ -52,7 +52,7 @@ impl Tx {
     /// Hands over a statement whose result the handler does not read. Under load the writes of all handlers in a
     /// [shared transaction](crate::Subscriber::SHARES_TRANSACTIONS) then reach the database in one round trip.
     ///
-    /// The outcome is that of running the statement here. It runs in order, before the handler's next use of the connection. If
+    /// The outcome is that of running the statement here. It runs in order, before the handler's next statement. If
     /// it fails in a shared transaction, that is rolled back, and the handler runs again and gets the error from this call.
     ///
     /// These are held back: one `insert`, `update`, `delete` or `merge`, which may begin with `with` and returns no rows. Its values
@@ -64,13 +64,9 @@ impl Tx {
     /// `log_min_error_statement` is. Use an ordinary statement for a secret. Held writes also work through `PgBouncer` in
     /// transaction mode.
     ///
-    /// Read first, then defer: once a handler takes the connection while writes are held back, the rest of that batch defers
-    /// nothing. Writes are held back only on Tokio's multi-threaded runtime, and never in a replay, a rehearsal, a rebuild or a
-    /// recovery. In a test, `TestBed::deliver_batch` holds them back, and `TestBed::deliver` runs them at once.
-    ///
-    /// Handlers stay isolated from each other. If the database has functions of your own, a deferrable constraint, or a default
-    /// that calls `set_config`, the session is reset between their writes. A call of `set_config` in a view, a policy or a check
-    /// is not noticed.
+    /// Read first, then defer: every ordinary statement first sends the writes that are held back. Writes are never held back in a
+    /// replay, a rehearsal, a rebuild or a recovery. In a test, `TestBed::deliver_batch` holds them back, and `TestBed::deliver` runs
+    /// them at once.
     ///
     /// # Examples
     /// ```
@@ -88,9 +84,14 @@ impl Tx {
         Deferred { tx: self, sql, arguments: Ok(PgArguments::default()), literals, rows: None }
     }
 
-    /// Sends the writes that are held back. Fails if one of them has failed, now or earlier.
+    /// Sends the writes that are held back. Fails if one of them fails, or the transaction was interrupted earlier.
     pub(crate) async fn send_deferred(&mut self) -> sqlx::Result<()> {
-        self.unsent.send(&mut self.inner).await
+        self.unless_interrupted().await?;
+        let Err(error) = self.unsent.send(&mut self.inner).await else { return Ok(()) };
+        // The write may be another handler's, so the running one must not get its error.
+        self.interrupt.raise(Interruption::HeldWrite);
+        tokio::task::yield_now().await;
+        Err(error)
     }
 }
 
@@ -115,16 +116,15 @@ impl Deferred<'_> {
     async fn run(self) -> Result<(), DeferError> {
         let Self { tx, sql, arguments, literals, rows } = self;
         let arguments = arguments.map_err(sqlx::Error::Encode)?;
+        tx.admit(&SqlStr::from_static(sql)).await?;
         if literals.is_some_and(|literals| tx.unsent.hold(sql, &literals, rows)) {
-            tx.clean_up.iter_mut().for_each(super::CleanUp::write_deferred);
             if tx.unsent.is_full() {
-                tx.unsent.send_keeping_failure(&mut tx.inner).await;
+                tx.send_deferred().await?;
             }
             return Ok(());
         }
-        tx.unsent.send_keeping_failure(&mut tx.inner).await;
         let query = sqlx::query_with(sql, arguments).persistent(!statement::may_return_rows(sql));
-        let changed = query.execute(&mut **tx).await?.rows_affected();
+        let changed = query.execute(tx).await?.rows_affected();
         match rows {
             Some(demanded) if demanded != changed => Err(DeferError::Rows { sql, demanded, changed }),
             _ => Ok(()),

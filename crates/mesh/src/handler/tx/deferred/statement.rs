@@ -6,30 +6,12 @@ const WRITES: [&str; 4] = ["insert", "update", "delete", "merge"];
 /// The words that begin a query.
 const QUERIES: [&str; 3] = ["select", "values", "table"];
 
-/// Words with which a write could leave a setting or a table to the next handler.
-const CHANGES_SESSION: [&str; 5] = ["set_config", "pg_settings", "temp", "temporary", "mesh"];
-
-/// Parts of words with the same effect: a temporary schema, an escaped name, and the functions that run a query from a string.
-const CHANGES_SESSION_PARTS: [&str; 3] = ["pg_temp", "u&", "_to_xml"];
-
-/// The functions of the schema `mesh` that are known to leave the session alone.
-const KEEPS_SESSION: [&str; 3] = ["mesh.read_saga(", "mesh.find_rows(", "mesh.record_rows("];
-
-/// Whether the text is a single write without a result, which cannot change the session by itself.
-pub(super) fn is_plain_write(sql: &str) -> bool {
+/// Whether a plain statement is a write without a result.
+pub(super) fn is_write_without_result(sql: &str) -> bool {
     let sql = sql.to_ascii_lowercase();
     let first_line = sql.lines().map(str::trim).find(|line| !line.is_empty() && !line.starts_with("--"));
     first_line.and_then(|line| words(line).next()).is_some_and(|first| first == "with" || WRITES.contains(&first))
-        && !may_change_session(&sql)
         && !may_return_rows(&sql)
-}
-
-/// Whether text in lower case has a second statement, or a way to the session. A word in a comment or a string counts too.
-fn may_change_session(sql: &str) -> bool {
-    let sql = KEEPS_SESSION.iter().fold(sql.to_owned(), |sql, call| sql.replace(call, "("));
-    sql.trim_end().trim_end_matches(';').contains([';', '\0'])
-        || words(&sql).any(|word| CHANGES_SESSION.contains(&word))
-        || CHANGES_SESSION_PARTS.iter().any(|part| sql.contains(part))
 }
 
 fn words(text: &str) -> impl Iterator<Item = &str> {
@@ -89,7 +71,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_single_write_that_leaves_the_session_alone_is_held_back() {
+    fn only_a_write_is_held_back() {
         for (sql, is_held) in [
             ("insert into t values ($1)", true),
             ("\r\n  -- Why.\r\n  UPDATE t SET attempts = 1;\r\n", true),
@@ -97,7 +79,7 @@ mod tests {
             ("/* insert */ set local role other", false),
             ("with a as (select 1) select * into TEMP scratch from a", false),
         ] {
-            assert_eq!(is_plain_write(sql), is_held, "{sql}");
+            assert_eq!(is_write_without_result(sql), is_held, "{sql}");
         }
     }
 
@@ -121,7 +103,7 @@ mod tests {
             ("update t set \"returning\" = 'it''s returning :)', größe = '€' /* returning */ -- returning", true),
             ("merge into t using u on t.n = u.n when matched then delete", true),
         ] {
-            assert_eq!(is_plain_write(sql), is_held, "{sql}");
+            assert_eq!(is_write_without_result(sql), is_held, "{sql}");
         }
     }
 }

@@ -8,11 +8,10 @@ use std::fmt::Write;
 use futures_util::TryStreamExt;
 use sha2::{Digest, Sha256};
 use sqlx::{AssertSqlSafe, Executor, PgConnection};
-use tokio::runtime::{Handle, RuntimeFlavor};
 
 use super::literal::{Literal, quoted};
-use super::statement::is_plain_write;
-use crate::base::links::Links;
+use super::statement::is_write_without_result;
+use crate::handler::tx::Writes;
 
 /// The length of the query at which it is sent, which limits the memory of a handler that writes in a loop.
 const BYTES_MAX: usize = 1 << 20;
@@ -20,14 +19,13 @@ const BYTES_MAX: usize = 1 << 20;
 /// The default holds back no writes.
 #[derive(Debug, Default)]
 pub(crate) struct Unsent {
-    /// Present while writes are held back.
-    runtime: Option<Handle>,
+    accepts_writes: bool,
     query: String,
     /// For each statement of the query, the number of rows that it has to change, if any.
     rows: Vec<Option<u64>>,
     prepared: Vec<Prepared>,
-    /// The error of a query that was sent during a handler. It may be the fault of an earlier one, and fails the transaction.
-    failure: Option<sqlx::Error>,
+    /// Stays set if a handler drops the future that sends the query, and with it the writes of others.
+    is_sending: bool,
 }
 
 /// A write that this transaction has prepared.
@@ -39,18 +37,12 @@ struct Prepared {
 }
 
 impl Unsent {
-    /// Holds writes back, unless the runtime has a single thread, which [`Unsent::send_blocking`] must not block.
-    pub(crate) fn holding_writes() -> Self {
-        let runtime = Some(Handle::current()).filter(|runtime| runtime.runtime_flavor() == RuntimeFlavor::MultiThread);
-        Self { runtime, ..Self::default() }
+    pub(crate) fn new(writes: Writes) -> Self {
+        Self { accepts_writes: writes == Writes::HeldBack, ..Self::default() }
     }
 
     pub(super) fn accepts_writes(&self) -> bool {
-        self.runtime.is_some()
-    }
-
-    pub(crate) fn is_empty(&self) -> bool {
-        self.rows.is_empty()
+        self.accepts_writes
     }
 
     pub(super) fn is_full(&self) -> bool {
@@ -61,7 +53,8 @@ impl Unsent {
     pub(super) fn hold(&mut self, sql: &'static str, values: &[Literal], rows: Option<u64>) -> bool {
         let types = || values.iter().map(|value| value.type_name);
         let known = self.prepared.iter().position(|it| it.sql == sql && types().eq(it.types.iter().copied()));
-        let Some(index) = known.or_else(|| is_plain_write(sql).then(|| self.prepare(sql, types().collect()))) else {
+        let Some(index) = known.or_else(|| is_write_without_result(sql).then(|| self.prepare(sql, types().collect())))
+        else {
             return false;
         };
         let values = in_parentheses(values.iter().map(|value| value.text.as_str()));
@@ -88,42 +81,25 @@ impl Unsent {
         self.rows.push(None);
     }
 
-    /// Sends the query. Fails if a statement fails or changes another number of rows, or did so earlier.
-    pub(crate) async fn send(&mut self, connection: &mut PgConnection) -> sqlx::Result<()> {
-        let (query, rows) = (std::mem::take(&mut self.query), std::mem::take(&mut self.rows));
-        if let Some(failure) = self.failure.take() {
-            return Err(failure);
+    /// Sends the query. Fails if a statement fails or changes another number of rows.
+    pub(super) async fn send(&mut self, connection: &mut PgConnection) -> sqlx::Result<()> {
+        if self.is_sending {
+            return Err(sqlx::Error::Protocol("deferred writes were cancelled while they were sent".to_owned()));
         }
-        if rows.is_empty() {
+        if self.rows.is_empty() {
             return Ok(());
         }
-        // A handler may drop this future, and with it the writes of others. The transaction must not commit then.
-        self.failure = Some(sqlx::Error::Protocol("deferred writes were cancelled while they were sent".to_owned()));
+        let (query, rows) = (std::mem::take(&mut self.query), std::mem::take(&mut self.rows));
+        self.is_sending = true;
         let results = connection.execute_many(sqlx::raw_sql(AssertSqlSafe(query)));
         let changed: sqlx::Result<Vec<u64>> = results.map_ok(|result| result.rows_affected()).try_collect().await;
-        self.failure = None;
+        self.is_sending = false;
         let changed = changed?;
         let is_met = |(changed, rows): (&u64, &Option<u64>)| rows.is_none_or(|rows| rows == *changed);
         if changed.len() == rows.len() && changed.iter().zip(&rows).all(is_met) {
             return Ok(());
         }
         Err(sqlx::Error::Protocol("a deferred write changed another number of rows than it demands".to_owned()))
-    }
-
-    /// Sends the query during a handler, which must not be able to swallow the failure of another.
-    pub(super) async fn send_keeping_failure(&mut self, connection: &mut PgConnection) {
-        self.failure = self.send(connection).await.err();
-    }
-
-    /// Sends the query when a handler takes the connection, which it does through a dereference that cannot await. The runtime
-    /// moves this thread's other tasks elsewhere meanwhile. Later writes run at once, so a transaction blocks at most once.
-    pub(crate) fn send_blocking(&mut self, connection: &mut PgConnection, links: &Links) {
-        if !self.is_empty()
-            && let Some(runtime) = self.runtime.take()
-        {
-            let sent = links.bound(self.send(connection));
-            self.failure = tokio::task::block_in_place(|| runtime.block_on(sent)).err();
-        }
     }
 }
 

@@ -19,9 +19,9 @@ use crate::delivery::{DeadReason, Ended, ErasedSubscriber, Incoming, Outage, Out
 use crate::handler::failure::{Failure, OrReject};
 use crate::handler::kind::Kind;
 use crate::handler::remote::library::Endpoint;
-use crate::handler::tx::Tx;
+use crate::handler::tx::{Tx, Writes};
 use crate::store::postgres::batch::parts::parts;
-use crate::store::postgres::batch::{self, Broken, Undo};
+use crate::store::postgres::batch::{self, Broken};
 use crate::store::postgres::inbox::from_failure;
 use crate::store::postgres::{SqlInbox, dead_letter};
 
@@ -59,7 +59,10 @@ impl Applier {
     /// Applies events with one commit, in their order within each key. Returns false if that failed and they ran one by one. An
     /// event that fails alone becomes a dead letter, and gets its retries after the rebuild.
     pub(crate) async fn apply(&self, events: &[Feed]) -> Result<bool, Outage> {
-        let is_shared = events.iter().all(|(subscriber, _)| subscriber.options().shares_transactions);
+        let runs_alone = &self.inbox.context.runs_alone;
+        let is_shared = events
+            .iter()
+            .all(|(subscriber, _)| subscriber.options().shares_transactions && !runs_alone.contains(subscriber.name()));
         if is_shared && self.commit(Work::Apply(events.to_vec())).await?.is_ok() {
             return Ok(true);
         }
@@ -116,7 +119,7 @@ impl Applier {
     async fn transaction(&self, work: Work) -> Result<(), Failure> {
         let SqlInbox { database, context, .. } = &self.inbox;
         let begun = match &work {
-            Work::Apply(events) if events.len() > 1 => Tx::begin_shared(database, context).await,
+            Work::Apply(events) if events.len() > 1 => Tx::begin_shared(database, context, Writes::AtOnce).await,
             // Work that runs alone waits for its locks.
             _ => Tx::begin_root(database, context, self.model.leader(), context.clock.draw_id()).await,
         };
@@ -291,10 +294,10 @@ async fn run_handlers(tx: &mut Tx, units: &[Unit]) -> Result<(), Failure> {
         }
     }
     for part in parts {
-        batch::run(tx, part, units, Undo::All).await.map_err(|broken| match broken {
+        batch::run(tx, part, units).await.map_err(|broken| match broken {
             Broken::Failed(failure) => failure,
             Broken::Database(error) => error.into(),
-            Broken::TimedOut(_) => broken.into(),
+            Broken::TimedOut(_) | Broken::Interrupted(_) => broken.into(),
         })?;
         refuse_published(tx)?;
     }

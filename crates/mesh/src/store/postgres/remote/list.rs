@@ -12,9 +12,10 @@ use crate::base::{failpoints, patience};
 use crate::delivery::registry::{AskedList, LibrarySteps, RemoteClaim};
 use crate::delivery::{BatchError, Execution, Outage, Unit, Verdict};
 use crate::handler::remote::library::{self, EVENTS, Endpoint};
+use crate::handler::tx::Writes;
 use crate::handler::tx::limits::SHARED_MAX;
+use crate::store::postgres::batch;
 use crate::store::postgres::batch::parts::{Handler, Part};
-use crate::store::postgres::batch::{self, Undo};
 use crate::store::postgres::{SqlInbox, calls};
 
 type Verdicts = Vec<Option<Verdict>>;
@@ -104,7 +105,7 @@ async fn committed_here(
         let (units, asked) = asked.into_iter().enumerate().filter(|(index, _)| claimed[*index]).unzip();
         vec![Part { units, handler: Handler::Many(steps.prepare_commit(asked)) }]
     };
-    let committed = inbox.context.links.bound(batch::attempt(inbox, &listed, Undo::All, one_part)).await?;
+    let committed = inbox.context.links.bound(batch::attempt(inbox, &listed, Writes::AtOnce, one_part)).await?;
     let mut verdicts = vec![None; units.len()];
     places.into_iter().zip(committed).for_each(|(place, verdict)| verdicts[place] = verdict);
     Ok(verdicts)

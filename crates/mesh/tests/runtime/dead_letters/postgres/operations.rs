@@ -105,7 +105,7 @@ impl Subscriber for Later {
             .bind(received.metadata.id)
             .bind(received.event.id)
             .bind(i64::from(received.event.n))
-            .execute(&mut **tx)
+            .execute(&mut *tx)
             .await?;
         Ok(Handled::Effect)
     }

@@ -109,7 +109,7 @@ impl Habitual {
 }
 
 async fn text(tx: &mut Tx, sql: &'static str, number: i64) -> Result<String, Failure> {
-    Ok(sqlx::query_scalar(sql).bind(number).fetch_one(&mut **tx).await?)
+    Ok(sqlx::query_scalar(sql).bind(number).fetch_one(&mut *tx).await?)
 }
 
 /// Runs a statement in a savepoint, and takes any error for a refusal.

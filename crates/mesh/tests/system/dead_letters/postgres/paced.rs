@@ -23,7 +23,7 @@ async fn other(_: &mut Tx, _: Opened) -> Result<Handled, Failure> {
 #[subscriber("limited", rate_limit = Rate::per_second(20))]
 async fn limited(tx: &mut Tx, event: Opened) -> Result<Handled, Failure> {
     let insert = sqlx::query("insert into effect (event_id, key, n) values ($1, $1, $2)");
-    insert.bind(event.id).bind(i64::from(event.n)).execute(&mut **tx).await?;
+    insert.bind(event.id).bind(i64::from(event.n)).execute(&mut *tx).await?;
     Ok(Handled::Effect)
 }
 

@@ -7,7 +7,7 @@ pub async fn book_flight(tx: &mut Tx, event: TripRequested) -> Result<Handled, F
     let TripRequested { trip_id, flight, seats, .. } = event;
     let book = "with taken as (update flight set seats_left = seats_left - $3 where number = $2 and seats_left >= $3 returning number)
                 insert into booking (trip_id, number, seats) select $1, number, $3 from taken";
-    let taken = sqlx::query(book).bind(trip_id).bind(flight).bind(i32::from(seats.get())).execute(&mut **tx).await?;
+    let taken = sqlx::query(book).bind(trip_id).bind(flight).bind(i32::from(seats.get())).execute(&mut *tx).await?;
     match taken.rows_affected() {
         0 => tx.publish(&FlightRefused { trip_id })?,
         _ => tx.publish(&FlightBooked { trip_id })?,

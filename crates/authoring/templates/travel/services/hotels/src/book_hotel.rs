@@ -8,7 +8,7 @@ pub async fn book_hotel(tx: &mut Tx, event: TripRequested) -> Result<Handled, Fa
     if event.seats.get() > 4 {
         tx.publish(&HotelRefused { trip_id })?;
     } else {
-        sqlx::query("insert into stay (trip_id) values ($1)").bind(trip_id).execute(&mut **tx).await?;
+        sqlx::query("insert into stay (trip_id) values ($1)").bind(trip_id).execute(&mut *tx).await?;
         tx.publish(&HotelBooked { trip_id })?;
     }
     Ok(Handled::Effect)
