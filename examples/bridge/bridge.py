@@ -29,7 +29,12 @@ scans = mesh.publisher("scans", ParcelScanned)
 def take(db: psycopg.Connection[Any], sequence: int, body: bytes) -> None:
     with db.transaction():
         # Of several replicas, only the first to reach a message moves the position.
-        if db.execute("update position set sequence = %s where sequence < %s", [sequence, sequence]).rowcount:
+        [(taken,)] = db.execute("select sequence from position for update")
+        if 0 < taken < sequence - 1:
+            accept = f"to go on without them, run `update position set sequence = {sequence - 1}`"
+            raise RuntimeError(f"the stream has dropped the messages {taken + 1} to {sequence - 1}; {accept}")
+        if taken < sequence:
+            db.execute("update position set sequence = %s", [sequence])
             try:
                 with db.transaction(), scans.within(db) as tx:
                     tx.publish(ParcelScanned.model_validate_json(body))
@@ -41,6 +46,9 @@ async def follow() -> None:
     stream = (await nats.connect(os.environ["SCANS_URL"], max_reconnect_attempts=-1)).jetstream()
     with psycopg.connect(database_url(), autocommit=True) as db:
         [(taken,)] = db.execute("select sequence from position")
+        source = await stream.stream_info(await stream.find_stream_name_by_subject("scans.>"))
+        if source.state.last_seq < taken:
+            raise RuntimeError("the stream has started over; to read it anew, run `update position set sequence = 0`")
         start = ConsumerConfig(deliver_policy=DeliverPolicy.BY_START_SEQUENCE, opt_start_seq=taken + 1)
         async for message in (await stream.subscribe("scans.>", ordered_consumer=True, config=start)).messages:
             take(db, message.metadata.sequence.stream, message.data)

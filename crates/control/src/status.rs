@@ -24,6 +24,9 @@ pub struct StatusReply {
     /// Present while the process delivers nothing, because it may have missed events.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub gap: Option<Gap>,
+    /// Present while work waits for the pool on which handlers run. It says who holds the connections.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub full_pool: Option<String>,
 }
 
 /// The versions of a sidecar and of its program's library.

@@ -169,6 +169,7 @@ pub mod nats_login {
 /// Support for `meshctl sidecar`, which delivers to programs in other languages. Not part of the API.
 #[doc(hidden)]
 pub mod remote {
+    pub use crate::base::connections::PoolUse;
     pub use crate::base::declared::BodySchema;
     pub use crate::handler::act::offer::{RemoteOffer, SchemaCheck};
     #[cfg(feature = "cron")]

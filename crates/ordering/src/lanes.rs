@@ -79,13 +79,25 @@ impl<M: Message> Lanes<M> {
     /// Takes the next message that may share a transaction. Its lane is running until the message is
     /// [settled](Lanes::settled) or requeued.
     pub fn start(&mut self) -> Option<M> {
-        let (key, tenant) = self.ready.pop()?;
+        self.start_if(|_| true)
+    }
+
+    /// Like [`Lanes::start`], and passes over the lanes whose first message may not start.
+    pub fn start_if(&mut self, may_start: impl Fn(&M) -> bool) -> Option<M> {
+        let (key, tenant) =
+            self.ready.pop(|key| self.lanes.get(key).is_none_or(|lane| lane.begins_with(&may_start)))?;
         self.run(&key, Some(tenant), 1).pop()
     }
 
     /// Takes the next message that needs its own transaction.
     pub fn start_alone(&mut self) -> Option<M> {
-        let key = self.alone.pop_front()?;
+        self.start_alone_if(|_| true)
+    }
+
+    /// Like [`Lanes::start_alone`], and passes over the lanes whose first message may not start.
+    pub fn start_alone_if(&mut self, may_start: impl Fn(&M) -> bool) -> Option<M> {
+        let is_next = |key: &String| self.lanes.get(key).is_none_or(|lane| lane.begins_with(&may_start));
+        let key = self.alone.remove(self.alone.iter().position(is_next)?)?;
         self.run(&key, None, 1).pop()
     }
 
@@ -277,6 +289,10 @@ impl<M: Message> Lanes<M> {
 }
 
 impl<M> Lane<M> {
+    fn begins_with(&self, is_selected: impl Fn(&M) -> bool) -> bool {
+        self.queue.front().is_some_and(is_selected)
+    }
+
     fn held(&self) -> usize {
         if self.has_failed { self.queue.len() } else { 0 }
     }

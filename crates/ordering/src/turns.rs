@@ -39,12 +39,15 @@ impl Turns {
         queue.keys.push_back(key);
     }
 
-    /// Takes the next key. It counts as running for the returned tenant until [`Turns::ended`].
-    pub(crate) fn pop(&mut self) -> Option<(String, TenantId)> {
-        let turn = self.order.iter().position(|id| self.queues.get(id).is_some_and(|queue| queue.startable() > 0))?;
+    /// Takes the next key that may start. It counts as running for the returned tenant until [`Turns::ended`].
+    pub(crate) fn pop(&mut self, may_start: impl Fn(&String) -> bool) -> Option<(String, TenantId)> {
+        let (turn, place) = self.order.iter().enumerate().find_map(|(turn, id)| {
+            let queue = self.queues.get(id).filter(|queue| queue.startable() > 0)?;
+            Some((turn, queue.keys.iter().position(&may_start)?))
+        })?;
         let id = self.order.remove(turn)?;
         let queue = self.queues.get_mut(&id)?;
-        let key = queue.keys.pop_front()?;
+        let key = queue.keys.remove(place)?;
         queue.running += 1;
         if !queue.keys.is_empty() {
             self.order.push_back(id);

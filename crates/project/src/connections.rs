@@ -4,6 +4,8 @@ use std::ops::RangeInclusive;
 
 /// The runtime's connections beside its pool: four of the relay, and the sentinel's.
 const BESIDE_RUNTIME_POOL: u32 = 5;
+/// Beside the smallest pool, the relay has only three.
+const BESIDE_SMALLEST_POOL: u32 = 4;
 /// The connection on which a library probes the database.
 const BESIDE_LIBRARY_POOL: u32 = 1;
 const RUNTIME_POOL_MIN: u32 = 3;
@@ -33,10 +35,13 @@ impl Pools {
     /// `None` for a total outside [`Pools::totals`].
     pub(crate) fn of(total: u32, has_library: bool) -> Option<Self> {
         Self::totals(has_library).contains(&total).then(|| {
-            let pooled = total - BESIDE_RUNTIME_POOL - if has_library { BESIDE_LIBRARY_POOL } else { 0 };
+            if !has_library {
+                return Self { runtime: total - BESIDE_RUNTIME_POOL, library: None };
+            }
             // Handlers run on the library's connections, so it gets all that the sidecar can spare.
-            let runtime = if has_library { (pooled / 3).max(RUNTIME_POOL_MIN) } else { pooled };
-            Self { runtime, library: has_library.then_some(pooled - runtime) }
+            let runtime = ((total - BESIDE_RUNTIME_POOL - BESIDE_LIBRARY_POOL) / 3).max(RUNTIME_POOL_MIN);
+            let beside = if runtime == RUNTIME_POOL_MIN { BESIDE_SMALLEST_POOL } else { BESIDE_RUNTIME_POOL };
+            Self { runtime, library: Some(total - runtime - beside - BESIDE_LIBRARY_POOL) }
         })
     }
 
@@ -54,7 +59,7 @@ mod tests {
     #[test]
     fn the_pools_and_the_connections_beside_them_add_up_to_the_total() {
         assert_eq!(Pools::of(13, false), Some(Pools { runtime: 8, library: None }));
-        assert_eq!(Pools::of(13, true), Some(Pools { runtime: 3, library: Some(4) }));
+        assert_eq!(Pools::of(13, true), Some(Pools { runtime: 3, library: Some(5) }));
         assert_eq!(Pools::of(36, true), Some(Pools { runtime: 10, library: Some(20) }));
         assert_eq!([Pools::of(7, false), Pools::of(10, true), Pools::of(1001, false)], [None; 3]);
     }

@@ -21,16 +21,15 @@ export interface Database<Db> {
   query(db: Db, text: string, values: string[]): Promise<Record<string, unknown>[]>;
   /** Runs a health check on a connection that waits for no handler. Without this, the check takes a transaction. */
   inspect?(check: (query: Query) => Promise<void>): Promise<void>;
+  /** The connections in use and the pool's limit, so that the sidecar leaves some to requests. */
+  poolUse?(): { used: number; most: number } | undefined;
   close(): Promise<void>;
 }
 
 export const TIMEOUT_MS = 30_000;
 
-/**
- * A delivery that gets no connection in this share of its timeout is sent back, before the sidecar would count an
- * attempt.
- */
-const BEGIN_WITHIN = 0.8;
+/** A delivery that gets no connection in this time is sent back. The sidecar allows for it beside the timeout. */
+const BEGIN_WITHIN_MS = 5000;
 
 /** How node-postgres and Prisma say that their pool is exhausted. */
 const EXHAUSTED = /timeout exceeded when trying to connect|Unable to start a transaction in the given time/;
@@ -132,8 +131,8 @@ export function tryTransaction<Db>(database: Database<Db>): Promise<void> {
 }
 
 /**
- * As `transact`, for a request of the sidecar. Nobody waits for it after `timeoutMs`, so it then gives its connection
- * back.
+ * As `transact`, for a request of the sidecar. It has `timeoutMs` from its begin. Nobody waits for it after that, so
+ * it then gives its connection back.
  */
 export async function transactInTime<Db, Result>(
   database: Database<Db>,
@@ -143,15 +142,16 @@ export async function transactInTime<Db, Result>(
   let begun: { session: Session<Db> | undefined } | undefined;
   let isSentBack = false;
   const expire = () => begun?.session?.abort(new Interruption(`the handler took longer than ${spell(timeoutMs)}`));
-  const timer = setTimeout(expire, limit(timeoutMs));
+  let timer: NodeJS.Timeout | undefined;
   const workInTime: Work<Db, Result> = (db) => {
     if (isSentBack) throw new Busy();
     begun = { session: sessionOf(db) };
+    timer ??= setTimeout(expire, limit(timeoutMs));
     return work(db);
   };
   const running = transact(database, timeoutMs, workInTime);
   try {
-    await within(timeoutMs * BEGIN_WITHIN, running);
+    await within(BEGIN_WITHIN_MS, running);
     isSentBack = !begun;
     if (isSentBack) throw new Busy();
     return await running;

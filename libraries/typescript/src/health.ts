@@ -64,3 +64,9 @@ export async function whyUnready<Db>(registry: Registry<Db>): Promise<string | u
     return `the program cannot connect to its database (${reason}): ${remedy}`;
   }
 }
+
+/** Tells the sidecar how many transactions the program can have at once. */
+export function poolHeader<Db>(registry: Registry<Db>): Record<string, string> {
+  const pool = registry.options.db && registry.database().poolUse?.();
+  return pool ? { "mesh-pool": `${pool.used}/${pool.most}` } : {};
+}

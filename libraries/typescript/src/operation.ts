@@ -169,8 +169,8 @@ function recordedInput(submitted: string): string | undefined {
   return recorded ? JSON.stringify([path, body]) : undefined;
 }
 
-/** Runs a request in a transaction of its own. */
-export async function execute<Db>(request: Accepted<Db>): Promise<Executed> {
+/** Runs a request in a transaction of its own. `lost` is a commit of it that got no answer. */
+export async function execute<Db>(request: Accepted<Db>, lost?: LostCommit): Promise<Executed> {
   const { database } = request;
   let hasEffects = false;
   const run: Work<Db, Executed> = async (db) => {
@@ -179,6 +179,8 @@ export async function execute<Db>(request: Accepted<Db>): Promise<Executed> {
       claim = await call<Db, Claimed>(database, db, "claim_request", request.unscopedClaim);
     }
     if ("reply" in claim) return new Rollback(claim);
+    // The key is free, so no earlier run has committed.
+    lost = undefined;
     const startedAt = performance.now();
     const { effects, reply, stored } = await handleRequest({ database, db, seed: claim.seed }, request);
     const handlerMs = performance.now() - startedAt;
@@ -194,7 +196,8 @@ export async function execute<Db>(request: Accepted<Db>): Promise<Executed> {
     } catch (error) {
       // With a key, another run finds out whether a commit without an answer has succeeded.
       const canRerun = error instanceof LostCommit ? request.hasKey : lostRace(error);
-      if (!canRerun || runs === RUNS_MAX) throw error;
+      if (error instanceof LostCommit) lost = error;
+      if (!canRerun || runs === RUNS_MAX) throw lost ?? error;
     }
     await sleep(PAUSE_MS * (0.5 + Math.random()));
   }

@@ -179,7 +179,7 @@ async fn the_bridge_publishes_each_plain_message_once_and_in_order_across_a_kill
     const MESSAGES: u32 = 600;
     let mut project = python_project().await;
     project.copy_from("examples/bridge").await;
-    assert!(project.read("bridge.py").lines().count() <= 60);
+    assert!(project.read("bridge.py").lines().count() <= 70);
     project.write("build.sh", "");
     project.write(".venv/bin/python", "#!/bin/sh\nexec python3 \"$@\"\n");
     succeeds(&project, &project.root, "chmod +x .venv/bin/python").await;
@@ -218,7 +218,7 @@ async fn the_bridge_publishes_each_plain_message_once_and_in_order_across_a_kill
     killed.kill9().await;
     holder.rollback().await.unwrap();
 
-    let _replicas = [(); 2].map(|()| ChildProcess::spawn(project.program("run parcels")).unwrap());
+    let replicas = [(); 2].map(|()| ChildProcess::spawn(project.program("run parcels")).unwrap());
     until(&pool, "select sequence from position", MESSAGES + 2).await;
     until(&pool, "select count(*) from mesh.outbox", 0).await;
     let depots =
@@ -227,4 +227,17 @@ async fn the_bridge_publishes_each_plain_message_once_and_in_order_across_a_kill
     let expected = Vec::from_iter((0..3).flat_map(|key| (key..MESSAGES).step_by(3)).map(|n| n.to_string()));
     until(&pool, depots, expected.join(" ")).await;
     until(&pool, "select count(*) from unreadable", 2).await;
+
+    for replica in replicas {
+        replica.shutdown(PATIENCE).await;
+    }
+    let scan = json!({ "parcel": "P0", "depot": "late" }).to_string();
+    let dropped = send(scan.clone()).await.sequence;
+    send(scan).await;
+    scans.get_stream("SCANS").await.unwrap().delete_message(dropped).await.unwrap();
+    let stopped = ChildProcess::spawn(project.program("run parcels")).unwrap();
+    assert!(!stopped.wait_exit(PATIENCE).await.unwrap().success());
+    let log = stopped.log_tail(100);
+    assert!(log.contains(&format!("has dropped the messages {dropped} to {dropped}")), "{log}");
+    until(&pool, "select sequence from position", dropped - 1).await;
 }

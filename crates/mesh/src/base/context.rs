@@ -10,6 +10,7 @@ use uuid::Uuid;
 use super::alone::RunsAlone;
 use super::background::Background;
 use super::clock::{SharedClock, SimulatedTime};
+use super::connections::Connections;
 use super::declared::DeclaredContracts;
 use super::history::History;
 use super::isolation::Isolation;
@@ -41,6 +42,8 @@ pub struct ServiceContext {
     pub(crate) database_suspect: Notify,
     /// The connections to the database.
     pub(crate) links: Links,
+    /// The connections that deliveries hold.
+    pub(crate) connections: Connections,
     pub(crate) latest_poll: LatestPoll,
     /// Whether the database agrees with the stream.
     pub(crate) history: History,
@@ -78,6 +81,7 @@ impl ServiceContext {
             ops: Ops::default(),
             database_suspect: Notify::new(),
             links: Links::default(),
+            connections: Connections::default(),
             latest_poll: LatestPoll::default(),
             history: History::default(),
             background: Background::default(),

@@ -162,6 +162,12 @@ impl<Context> Pending<Context> {
         self.open.iter().filter(|(subscriber, _)| subscriber.kind().makes_requests()).count()
     }
 
+    /// The subscriber for whom its worker holds a connection, if it needs one.
+    pub(super) fn connection_holder(&self) -> Option<&'static str> {
+        let mut subscribers = self.open.iter().map(|(subscriber, _)| subscriber);
+        Some(subscribers.find(|subscriber| subscriber.kind().is_transaction_in_rust())?.name())
+    }
+
     /// Whether every unsettled subscriber has failed in this process. A timed-out handler that is still running does not count:
     /// it holds the claim, so parking the delivery would block until it ends.
     pub(super) fn has_failed<I: Inbox<Context = Context>>(&self, delivery: &Delivery<I>) -> bool {

@@ -169,6 +169,7 @@ impl<I: Inbox> Consumer<I> {
                 () = context.history.verified(), if !is_verified => {}
                 () = self.declarations.until_current(), if !is_declared => {}
                 () = self.gaps.looked() => {}
+                () = context.connections.freed(), if self.lanes.waiting_count() > 0 && self.workers.has_free_worker() => {}
                 () = context.links.back(), if self.is_paused => (self.is_paused, self.last_message) = (false, Instant::now()),
                 _ = progress.tick() => {
                     self.keep_alive().await;

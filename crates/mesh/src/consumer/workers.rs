@@ -12,6 +12,7 @@ use super::Consumer;
 use super::backlog;
 use super::message::{KeepAlive, Pending};
 use super::work::{Answer, work, work_batch, work_calls};
+use crate::base::connections::BATCHES;
 use crate::base::failpoints;
 use crate::base::sharing::{Run, Sample, Sharing};
 use crate::delivery::{Delivery, Inbox};
@@ -83,6 +84,11 @@ impl<Context: 'static> Workers<Context> {
         self.work.values().flatten().map(|(_, message)| message)
     }
 
+    /// Whether a message could start, if it had a connection.
+    pub(super) fn has_free_worker(&self) -> bool {
+        self.runs.len() < self.most
+    }
+
     /// When the next worker becomes overdue, so that other messages stop waiting for it.
     pub(super) fn overdue_at(&self, now: Instant) -> Option<Instant> {
         self.sharing.overdue_at(now)
@@ -99,7 +105,15 @@ impl<Context: 'static> Workers<Context> {
 
     fn start<I: Inbox<Context = Context>>(&mut self, delivery: Delivery<I>, messages: Messages<Context>) {
         let work = work_of(&messages);
-        let task = self.tasks.spawn(deliver(delivery, messages));
+        let holder = match &messages[..] {
+            [single] => single.connection_holder(),
+            several => several.iter().find_map(Pending::connection_holder).map(|_| BATCHES),
+        };
+        let connection = holder.map(|holder| delivery.context.connections.occupy(holder));
+        let task = self.tasks.spawn(async move {
+            let _connection = connection;
+            deliver(delivery, messages).await
+        });
         self.runs.insert(task.id(), self.sharing.began(work.len(), Instant::now()));
         self.work.insert(task.id(), work);
     }
@@ -181,14 +195,16 @@ impl<I: Inbox> Consumer<I> {
 
     /// Takes the messages for one more worker. Empty if there is no work to start or no free worker.
     fn next_messages(&mut self) -> Messages<I::Context> {
-        if self.workers.runs.len() >= self.workers.most {
+        if !self.workers.has_free_worker() {
             return Vec::new();
         }
-        if let Some(alone) = self.lanes.start_alone() {
+        let room = self.delivery.context.connections.room(self.workers.most - self.workers.runs.len());
+        let has_room = |pending: &Pending<_>| pending.connection_holder().is_none_or(|holder| room.is_for(holder));
+        if let Some(alone) = self.lanes.start_alone_if(has_room) {
             return vec![alone];
         }
         let size = self.workers.sharing.start(self.lanes.ready(), Instant::now());
-        std::iter::from_fn(|| self.lanes.start()).take(size).collect()
+        std::iter::from_fn(|| self.lanes.start_if(has_room)).take(size).collect()
     }
 
     /// Acknowledges or requeues a finished worker's messages, and frees their lanes.

@@ -74,6 +74,10 @@ impl<S: CallSubscriber> PreparedCall for PendingCall<S> {
         })
     }
 
+    fn has_recording_handler(&self) -> bool {
+        true
+    }
+
     fn answer(&mut self, result: String) {
         self.result = Some(result);
     }

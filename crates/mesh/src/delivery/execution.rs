@@ -1,7 +1,7 @@
 //! Runs one execution of a handler, in a task that nothing cancels.
 
 use std::any::Any;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use tokio::task::{JoinError, JoinHandle};
@@ -11,6 +11,7 @@ use crate::base::backoff::Backoff;
 use crate::base::clock::jittered;
 use crate::base::panics;
 use crate::base::patience::HandlerTimeout;
+use crate::base::uncounted::Uncounted;
 use crate::handler::failure::Failure;
 use crate::handler::kind::{Kind, Mode};
 use crate::handler::saga::remote::StateChanged;
@@ -83,16 +84,25 @@ async fn guarded<I: Inbox>(
     let timeout = subscriber.policy().timeout;
     let execution = Execution { name: subscriber.name(), incoming: Arc::clone(incoming), attempt, letter };
     let running = delivery.running.enter(incoming.id(), subscriber.name());
+    let name = subscriber.name();
+    let holds_connection = subscriber.kind().is_transaction_in_rust();
+    let overdue = Arc::new(OnceLock::new());
+    let kept_by_task = (running, Arc::clone(&overdue));
     let (inbox, subscriber) = (delivery.inbox.clone(), Arc::clone(subscriber));
     let work = async move {
-        let _running = running;
+        let _kept = kept_by_task;
         // Decode inside the task: it runs the contract's own code, which may panic too.
         match subscriber.prepare(&execution.incoming, attempt) {
             Ok(prepared) => inbox.run(execution, prepared).await,
             Err(error) => Ended::Undecodable(error),
         }
     };
-    isolated("the handler", timeout, work).await
+    let ended = isolated("the handler", timeout, work).await;
+    if holds_connection && delivery.is_running(incoming, name) {
+        // It has timed out, and has its connection until its task ends.
+        overdue.get_or_init(|| delivery.context.connections.occupy(name));
+    }
+    ended
 }
 
 /// Runs a transaction in its own task, so that a panic is contained and the timeout does not cancel it.
@@ -102,8 +112,14 @@ pub(crate) async fn isolated(
     work: impl Future<Output = Ended> + Send + 'static,
 ) -> Ended {
     let limit = HandlerTimeout::new(timeout);
-    let mut task = tokio::spawn(tracing::Instrument::in_current_span(limit.attach(panics::reported(work))));
-    match limit.wait_for(&mut task).await {
+    let uncounted = Uncounted::default();
+    let work = uncounted.attach(limit.attach(panics::reported(work)));
+    let mut task = tokio::spawn(tracing::Instrument::in_current_span(work));
+    let ended = match limit.wait_for(&mut task).await {
+        None => uncounted.make_up(&mut task).await,
+        ended => ended,
+    };
+    match ended {
         Some(Ok(ended)) => ended,
         Some(Err(error)) => Ended::Failed(Failure::Retry(panicked(error))),
         None => {

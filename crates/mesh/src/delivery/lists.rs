@@ -49,7 +49,7 @@ impl<I: Inbox> Delivery<I> {
         members: Vec<Listed>,
         turn: Turn<'_, Listed>,
     ) {
-        let Some(_permit) = self.call_permit(&**subscriber, None).await else { return };
+        let Some(_permit) = self.permit(&**subscriber, None).await else { return };
         let unit = |Listed { incoming, span, .. }: &Listed| Unit {
             subscriber: Arc::clone(subscriber),
             incoming: Arc::clone(incoming),

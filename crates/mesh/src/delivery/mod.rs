@@ -144,7 +144,7 @@ impl<I: Inbox> Delivery<I> {
         };
         // Take the permit before counting the attempt, so that a crash costs queued deliveries no attempt.
         let retried = (*next != Next::First).then_some(&**incoming);
-        let Some(_permit) = self.call_permit(&**subscriber, retried).await else {
+        let Some(_permit) = self.permit(&**subscriber, retried).await else {
             return not_begun(self.running_already());
         };
         let past = match self.past(subscriber.name(), incoming, *next).await {
@@ -212,7 +212,7 @@ impl<I: Inbox> Delivery<I> {
         if let Err(ended) = self.pace(&**subscriber, incoming, Source::Parked).await {
             return ended;
         }
-        let Some(_permit) = self.call_permit(&**subscriber, Some(incoming)).await else { return Ended::Elsewhere };
+        let Some(_permit) = self.permit_of_letter(&**subscriber, incoming).await else { return Ended::Elsewhere };
         execute(self, subscriber, incoming, attempt, Some(letter)).await
     }
 

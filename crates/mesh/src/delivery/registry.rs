@@ -1,5 +1,6 @@
 //! A service's type-erased subscribers, looked up by event type.
 
+use std::collections::BTreeSet;
 use std::num::NonZeroUsize;
 use std::sync::Arc;
 use std::time::Duration;
@@ -186,8 +187,7 @@ impl<Context> dyn ErasedSubscriber<Context> + '_ {
 
     /// Where a library takes its deliveries, if the library also claims them.
     pub(crate) fn library_claims(&self) -> Option<&Endpoint> {
-        let claims = matches!(self.kind(), Kind::LibraryClaim | Kind::LibraryStep { has_transaction: true, .. });
-        self.library().filter(|_| claims).map(|library| &library.endpoint)
+        self.library().filter(|_| self.kind().is_transaction_of_library()).map(|library| &library.endpoint)
     }
 }
 
@@ -286,6 +286,9 @@ pub(crate) trait PreparedCall: Send {
 
     /// Sets the result that the handler records.
     fn answer(&mut self, result: String);
+
+    /// Whether a handler of the service records how the call has ended, and not the runtime alone.
+    fn has_recording_handler(&self) -> bool;
 
     /// Present if the call has a function for giving up.
     fn limits(&self) -> Option<Limits> {
@@ -455,6 +458,14 @@ impl<Context> Registry<Context> {
     /// Whether any subscriber calls another system.
     pub(crate) fn makes_calls(&self) -> bool {
         self.iter().any(|subscriber| subscriber.kind().makes_requests())
+    }
+
+    /// How many subscribers compete for connections. In Rust, those of one event take turns on one worker, and count as one.
+    pub(crate) fn competitors(&self) -> usize {
+        let in_rust = self.iter().filter(|subscriber| subscriber.kind().is_transaction_in_rust());
+        let events = BTreeSet::from_iter(in_rust.map(|subscriber| subscriber.event_type().qualified_name()));
+        let is_other = |kind: &Kind| kind.is_transaction_of_library() || matches!(kind, Kind::Call | Kind::LibraryCall);
+        events.len() + self.iter().map(|subscriber| subscriber.kind()).filter(is_other).count()
     }
 
     pub(crate) fn is_empty(&self) -> bool {

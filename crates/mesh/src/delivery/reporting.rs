@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use control::heartbeat::Retrying;
 use envelope::Timestamp;
+use uuid::Uuid;
 
 use super::dead_letter::{DeadLetter, State};
 use super::{ErasedSubscriber, Incoming};
@@ -37,11 +38,22 @@ pub(super) fn newer_version<C>(
     retrying(context, subscriber.name(), incoming, attempts, after, "a version that this build does not know");
 }
 
-/// Reports a new dead letter.
+/// Logs that a delivery needs a person from now on.
+pub(crate) fn dead_lettered(subscriber: &str, event: Uuid, reason: &str, detail: &str) {
+    tracing::error!(subscriber, %event, reason, detail, "the delivery was dead-lettered");
+}
+
+/// Reports a delivery that was stored as a dead letter, or parked to go on without a person.
 pub(crate) fn kept(context: &ServiceContext, letter: &DeadLetter<'_>, incoming: &Incoming) {
     let DeadLetter { subscriber, reason, .. } = *letter;
     let detail = incoming.for_log(letter.detail);
-    tracing::error!(subscriber, event = %incoming.id(), reason, detail, "the delivery was dead-lettered");
+    if letter.retry_after.is_some() {
+        tracing::info!(subscriber, event = %incoming.id(), detail, "the delivery is parked until its retry");
+    } else if letter.behind.is_some() {
+        tracing::info!(subscriber, event = %incoming.id(), detail, "the delivery is parked behind another of its key");
+    } else {
+        dead_lettered(subscriber, incoming.id(), reason, &detail);
+    }
     let (subscriber, event_id) = (letter.subscriber.to_owned(), letter.event_id);
     let (event_type, key) = (letter.event_type.to_owned(), letter.key.to_owned());
     let (flow_id, sequence) = (letter.correlation_id, incoming.stream_sequence());

@@ -80,6 +80,8 @@ pub enum DeadReason {
     Overtaken,
     /// A program committed its claim without its work, and did not report success.
     ClaimedAlone,
+    /// A program committed its claim, and answered with events that cannot be part of that commit.
+    EventsInReply,
 }
 
 impl Verdict {
@@ -172,6 +174,7 @@ impl DeadReason {
             Self::IdConflict => "id_conflict",
             Self::Overtaken => "overtaken",
             Self::ClaimedAlone => "claimed_alone",
+            Self::EventsInReply => "events_in_reply",
         }
     }
 }

@@ -54,6 +54,21 @@ impl Kind {
         matches!(self, Self::Call | Self::Webhook(_) | Self::LibraryCall)
     }
 
+    /// Whether its handler runs in this process, on a connection of the runtime's pool.
+    pub(crate) fn is_in_rust(self) -> bool {
+        matches!(self, Self::Plain | Self::Batch | Self::Call)
+    }
+
+    /// Whether its handler holds a connection of the runtime's pool for all of a delivery.
+    pub(crate) fn is_transaction_in_rust(self) -> bool {
+        matches!(self, Self::Plain | Self::Batch)
+    }
+
+    /// Whether its handler holds a connection of a library's pool for all of a delivery.
+    pub(crate) fn is_transaction_of_library(self) -> bool {
+        matches!(self, Self::LibraryClaim | Self::LibraryStep { has_transaction: true, .. })
+    }
+
     /// Whether a library runs its handler. A library's claim cannot commit without the work.
     pub(crate) fn is_of_library(self) -> bool {
         matches!(self, Self::LibraryClaim | Self::LibraryCall | Self::LibraryStep { .. })

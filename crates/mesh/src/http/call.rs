@@ -54,10 +54,6 @@ impl<O: Operation> Call<O> {
     }
 }
 
-/// The error detail for a request without an idempotency key whose COMMIT got no response.
-pub(super) const MAY_BE_DONE: &str = "the connection to the database was lost during the commit, so the request may have been \
-     done; with an Idempotency-Key it can be repeated safely";
-
 /// Waits for the rollback, so that the connection returns clean to its pool. When that fails the connection is closed.
 pub(super) async fn undo(tx: Tx) {
     if let Err(error) = tx.rollback().await {

@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use tracing::Instrument;
 
 use super::admission::{Admission, Admitted};
-use super::call::{Call, MAY_BE_DONE};
+use super::call::Call;
 use super::idempotency::{Caller, Claim, Key};
 use super::operation::Operation;
 use super::record::Record;
@@ -111,7 +111,7 @@ async fn accept<O: Operation>(
                 Ok(transaction::settle(&*route.operation, &mesh, &call).await)
             }
         };
-        let in_doubt = |error: sqlx::Error| Err(Problem::from(error).with_detail(MAY_BE_DONE));
+        let in_doubt = |error: sqlx::Error| Err(Problem::from(error).in_doubt());
         mesh.context().links.bound(settled).await.unwrap_or_else(in_doubt)
     };
     // The server drops a handler when its client disconnects. A transaction must not be dropped half-way, least of all

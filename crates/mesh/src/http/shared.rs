@@ -9,7 +9,7 @@ use std::sync::Arc;
 use tokio::sync::oneshot;
 use tracing::{Instrument, Span};
 
-use super::call::{Call, MAY_BE_DONE, undo};
+use super::call::{Call, undo};
 use super::idempotency::{self, Claim, KeyState};
 use super::operation::Operation;
 use super::reply::Rendered;
@@ -37,7 +37,7 @@ enum Ended {
     Done(Rendered),
     /// The request must be rerun alone.
     RunAlone,
-    /// The commit's outcome is unknown, and the request has no idempotency key to resolve it.
+    /// The commit's outcome is unknown.
     InDoubt,
 }
 
@@ -67,7 +67,11 @@ pub(super) async fn settle<O: Operation>(
     match outcome.await.unwrap_or(Ended::InDoubt) {
         Ended::Done(reply) => Ok(reply.into_response()),
         Ended::RunAlone => transaction::settle(operation, mesh, &call).await,
-        Ended::InDoubt => Err(Problem::unavailable(MAY_BE_DONE)),
+        // The idempotency key tells another run whether the commit has happened.
+        Ended::InDoubt if call.claim.is_some() => {
+            transaction::settle(operation, mesh, &call).await.map_err(Problem::in_doubt)
+        }
+        Ended::InDoubt => Err(Problem::outcome_unknown()),
     }
 }
 
@@ -96,7 +100,7 @@ async fn run<O: Operation>(operation: &O, mesh: &Mesh, members: &[Member<O>]) ->
             claim.iter().for_each(|_| metrics::idempotent_request(O::NAME, KeyState::New.outcome()));
             Ended::Done(reply)
         }
-        (Err(error), Some(_), None) if is_outage(error) => Ended::InDoubt,
+        (Err(error), Some(_), _) if is_outage(error) => Ended::InDoubt,
         _ => Ended::RunAlone,
     };
     members.iter().zip(replies).map(end).collect()

@@ -5,7 +5,7 @@ use std::time::Duration;
 use axum::http::{HeaderName, HeaderValue};
 use axum::response::Response;
 
-use super::call::{Call, MAY_BE_DONE, undo};
+use super::call::{Call, undo};
 use super::idempotency::{self, Claim, KeyState};
 use super::operation::Operation;
 use super::problem::Race;
@@ -31,13 +31,17 @@ pub(super) const REPLAYED: HeaderName = HeaderName::from_static("idempotency-rep
 /// Runs the operation until it settles, or has lost too many races.
 pub(super) async fn settle<O: Operation>(operation: &O, mesh: &Mesh, call: &Call<O>) -> Result<Response, Problem> {
     let mut run = 1;
+    let mut is_in_doubt = false;
     loop {
-        match run_once(operation, mesh, call).await {
+        let ended = run_once(operation, mesh, call).await;
+        is_in_doubt |= ended.as_ref().is_err_and(|problem| problem.race() == Some(Race::UnknownCommit));
+        match ended {
             Err(problem) if problem.race().is_some_and(|race| run < runs_max(race)) => {
                 tracing::debug!(operation = O::NAME, run, race = ?problem.race(), "running again");
                 tokio::time::sleep(clock::jittered(PAUSES.delay(run), &*mesh.context().clock)).await;
                 run += 1;
             }
+            Err(problem) if is_in_doubt => return Err(final_problem(problem).in_doubt()),
             Err(problem) => return Err(final_problem(problem)),
             Ok(response) => return Ok(response),
         }
@@ -105,7 +109,7 @@ async fn work<O: Operation>(operation: &O, tx: &mut Tx, call: &Call<O>) -> Resul
 fn not_committed(error: sqlx::Error, claim: Option<&Claim>) -> Problem {
     match (is_outage(&error), claim) {
         (true, Some(_)) => Problem::from(error).lost(Race::UnknownCommit),
-        (true, None) => Problem::from(error).with_detail(MAY_BE_DONE),
+        (true, None) => Problem::from(error).in_doubt(),
         (false, _) => error.into(),
     }
 }

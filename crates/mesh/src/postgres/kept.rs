@@ -78,8 +78,14 @@ impl<C> Clone for Keeper<C> {
 impl<C: Pooled> Keeper<C> {
     /// Keeps up to `most` connections of a pool whose connections `links` may abandon.
     pub(crate) fn new(pool: PgPool, links: Links, most: u32) -> Self {
-        let places = Semaphore::new(most.min(pool.options().get_max_connections() / POOL_SHARE) as usize);
-        Self(Arc::new(Shared { pool, links, places: Arc::new(places), idle: Mutex::default() }))
+        let places = most.min(pool.options().get_max_connections() / POOL_SHARE);
+        Self::with_places(pool, links, places)
+    }
+
+    /// Keeps this many connections, of a pool that was sized for them.
+    pub(crate) fn with_places(pool: PgPool, links: Links, places: u32) -> Self {
+        let places = Arc::new(Semaphore::new(places as usize));
+        Self(Arc::new(Shared { pool, links, places, idle: Mutex::default() }))
     }
 
     pub(crate) fn pool(&self) -> &PgPool {

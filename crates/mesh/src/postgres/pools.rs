@@ -26,6 +26,10 @@ use crate::base::patience;
 /// Connections of the relay: one reads, two move, one keeps the leases.
 const RELAY_CONNECTIONS: u32 = 4;
 
+/// Beside a pool of this size, which is the smallest, the relay moves rows on one connection. A small budget has more use for
+/// the other in a library's pool.
+const SMALL_POOL: u32 = 3;
+
 /// How long a request or a delivery waits for a connection.
 const WORK_ACQUIRE_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -102,9 +106,11 @@ impl Pools {
             None if is_plain => url.plain_options(&relay_name),
             own => own.as_ref().unwrap_or(url).connect_options(&relay_name).options(KEEPALIVES).options(RELAY_PLANS),
         };
+        let is_small = config.database_connections_max <= SMALL_POOL;
+        let relay_connections = if is_small { RELAY_CONNECTIONS - 1 } else { RELAY_CONNECTIONS };
         Ok(Self {
             work: pool(work, config.database_connections_max, patience::limit(WORK_ACQUIRE_TIMEOUT), &examiner),
-            relay: pool(relay, RELAY_CONNECTIONS, patience::limit(RELAY_ACQUIRE_TIMEOUT), &examiner),
+            relay: pool(relay, relay_connections, patience::limit(RELAY_ACQUIRE_TIMEOUT), &examiner),
             examiner,
         })
     }

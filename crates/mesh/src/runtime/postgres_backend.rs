@@ -11,7 +11,7 @@ use super::startup::{Backend, DefinitionError, Parts, Process, Role};
 use crate::admin::erasure::Erasures;
 use crate::admin::rebuild::Rebuilder;
 use crate::admin::replay::{sandbox, tables};
-use crate::base::config::{Config, DatabaseUrl, IDLE_IN_TRANSACTION, ProcessConfig, RelayMode};
+use crate::base::config::{CONNECTIONS_RESERVED, Config, DatabaseUrl, IDLE_IN_TRANSACTION, ProcessConfig, RelayMode};
 use crate::base::context::ServiceContext;
 use crate::base::errors::Refused;
 use crate::delivery::{Registry, remote};
@@ -20,7 +20,7 @@ use crate::handler::remote::library::Program;
 use crate::handler::tx::{Database, ROUTE_PROBED, Worker};
 use crate::http;
 use crate::maintenance::janitor::{self, Janitor};
-use crate::maintenance::{poll, upkeep, vacuum};
+use crate::maintenance::{full_pool, poll, upkeep, vacuum};
 use crate::nats::Broker;
 use crate::outbox::handover::Handover;
 use crate::outbox::reconcile::{self, Reconciler};
@@ -154,6 +154,7 @@ impl Backend for Service {
         let database = Database { sessions, handover, worker: Worker::Runtime };
         let mesh = Mesh::new(database.clone(), Arc::clone(context), lifecycle.clone()).recording(self.records_requests);
         let soft = lifecycle.soft();
+        self.share_connections(config, &mesh);
         if relays(*role, config) {
             let mut relay =
                 Relay::new(pools.relay.clone(), Arc::clone(context), Arc::clone(broker), handed, soft.clone());
@@ -206,6 +207,20 @@ impl Backend for Service {
             openapi: self.openapi.filter(|_| *role == Role::Serve),
             mesh: Some(mesh),
         }
+    }
+}
+
+impl Service {
+    /// Limits the connections of deliveries. In a sidecar, the library's health checks tell the size of their pool later.
+    fn share_connections(&self, config: &Config, mesh: &Mesh) {
+        let connections = &mesh.context().connections;
+        connections.share_among(self.registry.competitors());
+        if self.registry.iter().any(|subscriber| subscriber.kind().is_in_rust()) {
+            let for_deliveries = config.database_connections_max.saturating_sub(CONNECTIONS_RESERVED);
+            connections.limit(for_deliveries as usize, config.process.concurrency as usize);
+        }
+        let watching = full_pool::watch(connections.clone(), mesh.pool().clone(), self.program_health.clone());
+        mesh.lifecycle().spawn_essential("pool", mesh.lifecycle().soft().clone().run_until_cancelled_owned(watching));
     }
 }
 

@@ -123,6 +123,7 @@ async fn an_ambiguous_commit_without_a_key_is_reported_as_unknown() {
     let (status, problem) = problem(shop.post("/tallies/doomed").json(&json!({ "amount": 1 }))).await;
     assert_eq!(status, StatusCode::SERVICE_UNAVAILABLE);
     assert!(problem["detail"].as_str().unwrap().contains("may have been done"), "{problem}");
+    assert_eq!(problem["type"], "urn:mesh:problem:outcome-unknown");
 }
 
 #[tokio::test]

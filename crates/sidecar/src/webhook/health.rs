@@ -6,8 +6,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use anyhow::{Context, anyhow};
 use control::status::{LibraryVersion, Versions};
 use futures_util::future::BoxFuture;
-use mesh::remote::{Condition, HealthCheck, ProgramHealth};
-use reqwest::header::CONTENT_TYPE;
+use mesh::remote::{Condition, HealthCheck, PoolUse, ProgramHealth};
+use reqwest::header::{CONTENT_TYPE, HeaderMap};
 use reqwest::{Client, StatusCode, Url};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use uuid::Uuid;
@@ -17,6 +17,8 @@ use super::{EXCERPT_BYTES, Signer, address, below, connect, direct, read, signed
 
 /// The header with which a library reports its version.
 const VERSION_HEADER: &str = "mesh-library";
+/// The header with which it reports its pool, as `USED/MOST`.
+const POOL_HEADER: &str = "mesh-pool";
 
 /// The health of the program at this address. Each check tells a library the port for its [hints](crate::hints).
 pub(crate) fn health_of(
@@ -33,7 +35,7 @@ pub(crate) fn health_of(
     let body = hint_port.map_or_else(|| "{}".to_owned(), |port| format!(r#"{{"hint_port":{port}}}"#));
     let url = below(program, "/mesh/health/program")?;
     let version = Mutex::new(LibraryVersion::NoAnswer);
-    Ok(Arc::new(ProgramHealth::new(OfLibrary { client, url, signer, body, version })))
+    Ok(Arc::new(ProgramHealth::new(OfLibrary { client, url, signer, body, version, pool: Mutex::default() })))
 }
 
 fn versions_with(library: LibraryVersion) -> Versions {
@@ -84,6 +86,12 @@ struct OfLibrary {
     signer: Option<Signer>,
     body: String,
     version: Mutex<LibraryVersion>,
+    pool: Mutex<Option<PoolUse>>,
+}
+
+fn pool_of(headers: &HeaderMap) -> Option<PoolUse> {
+    let (used, most) = headers.get(POOL_HEADER)?.to_str().ok()?.split_once('/')?;
+    Some(PoolUse { used: used.parse().ok()?, most: most.parse().ok().filter(|most| *most > 0)? })
 }
 
 impl HealthCheck for OfLibrary {
@@ -105,6 +113,7 @@ impl HealthCheck for OfLibrary {
             let reported = response.headers().get(VERSION_HEADER).and_then(|version| version.to_str().ok());
             *self.version.lock().unwrap_or_else(PoisonError::into_inner) =
                 reported.map_or(LibraryVersion::Unreported, |version| LibraryVersion::Reported(version.to_owned()));
+            *self.pool.lock().unwrap_or_else(PoisonError::into_inner) = pool_of(response.headers());
             match response.status() {
                 StatusCode::NO_CONTENT => Condition::Works,
                 StatusCode::SERVICE_UNAVAILABLE => {
@@ -119,6 +128,10 @@ impl HealthCheck for OfLibrary {
 
     fn versions(&self) -> Option<Versions> {
         Some(versions_with(self.version.lock().unwrap_or_else(PoisonError::into_inner).clone()))
+    }
+
+    fn pool(&self) -> Option<PoolUse> {
+        *self.pool.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

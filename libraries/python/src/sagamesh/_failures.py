@@ -33,6 +33,13 @@ class FailedAfterCommit(Exception):
         super().__init__(f"the transaction is committed, and then a hook raised {type(error).__name__}")
 
 
+class NoConnection(Exception):
+    """The library itself has ended the wait for a connection."""
+
+    def __init__(self) -> None:
+        super().__init__("no connection to the database has become free in time")
+
+
 def transaction_ended() -> Exception:
     return RuntimeError(
         "the transaction failed or ended before its events were written: do not commit or roll it back yourself, and "
@@ -61,7 +68,7 @@ def reason(error: BaseException) -> str:
 
 
 def is_pool_timeout(error: BaseException) -> bool:
-    return _is_among(error, _POOL_TIMEOUTS)
+    return isinstance(error, NoConnection) or _is_among(error, _POOL_TIMEOUTS)
 
 
 def is_busy(error: BaseException) -> bool:

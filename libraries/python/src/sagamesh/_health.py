@@ -36,6 +36,10 @@ async def health(service: Registry[Any]) -> Response:
     if finding.owner not in (None, service.name):
         remedy = "give the program the MESH_DATABASE_URL of its sidecar"
         return Response.text(503, f"the database belongs to the service {finding.owner}, not {service.name}: {remedy}")
+    if pool := service.database._pool_use():
+        # The sidecar leaves a part of the pool to requests.
+        used, most = pool
+        return Response(204).with_header("mesh-pool", f"{used}/{most}")
     return Response(204)
 
 

@@ -26,7 +26,7 @@ from ._database import InThread, Rollback, call, in_context, invoke, run
 from ._effects import Tx
 from ._errors import Reject, RetryAfter, faults, summary
 from ._events import BadKey
-from ._failures import Fault, fault_of, reason, sqlstate
+from ._failures import FailedAfterCommit, Fault, fault_of, reason, sqlstate
 from ._found_rows import find_rows, record_rows
 from ._handlers import Handler, Operation
 from ._http import BODY_BYTES_MAX, Problem, Request, Response, encode_reply
@@ -49,12 +49,19 @@ _PAUSE_SECONDS = 0.02
 _UNIQUE_VIOLATION = "23505"
 # A serialization failure, a deadlock and a lock timeout.
 _LOST_RACES = ("40001", "40P01", "55P03")
-_MAY_BE_DONE = (
-    "the connection to the database was lost during the commit, so the request may have been done; with an "
-    "Idempotency-Key it can be repeated safely"
-)
 
 log = logging.getLogger("sagamesh")
+
+
+class OutcomeUnknown(Problem):
+    """The one 503 that may follow a commit."""
+
+    def __init__(self) -> None:
+        cause = "the connection to the database was lost during the commit, so the request may have been done"
+        super().__init__(503, f"{cause}; with an Idempotency-Key it can be repeated safely")
+
+    def document(self) -> dict[str, Any]:
+        return super().document() | {"type": "urn:mesh:problem:outcome-unknown"}
 
 
 @dataclass(frozen=True)
@@ -62,6 +69,8 @@ class Host:
     """The conventions of the web framework."""
 
     in_thread: InThread = workers.run
+    in_delivery_thread: InThread = spares.run
+    """Runs a lone delivery. A wait for a thread behind requests would count as its handler's time."""
     in_spare_thread: InThread = spares.run
     """Runs work that may be abandoned, so that its request is answered without it."""
     answered_errors: tuple[type[BaseException], ...] = ()
@@ -97,6 +106,8 @@ class Invocation:
     rerun: str | None = None
     committed: Tx[Any, Any] | None = None
     _is_committing: bool = False
+    _may_be_done: bool = False
+    """Whether a commit got no answer, and no later run has found the key free."""
     _handler_seconds: float = 0
     _input: Input | None = None
     _reply: dict[str, Any] = field(default_factory=dict)
@@ -159,7 +170,8 @@ class Invocation:
             if joined.reply is not None:
                 return {"reply": self._reply}
             if joined.may_be_done and "idempotency-key" not in self.request.headers:
-                raise Problem(503, _MAY_BE_DONE)
+                raise OutcomeUnknown()
+            self._may_be_done = joined.may_be_done
             unused = (arguments, body) if waiting.lone_run else None
             work = self._settle_when_key_is_free() if joined.was_abandoned else self._settle(unused)
             result = await in_context(variables, work)
@@ -250,6 +262,7 @@ class Invocation:
                     claim = await call(database, db, "claim_request", request)
                 if "reply" in claim:
                     raise Rollback(claim)
+                self._may_be_done = False
                 began = time.perf_counter()
                 tx, reply = await self._handle(arguments, given, db, UUID(claim["seed"]), is_alone=True)
                 self._handler_seconds = time.perf_counter() - began
@@ -257,6 +270,9 @@ class Invocation:
                 self._is_committing = True
         except Rollback as rollback:
             return rollback.result
+        except Exception as error:
+            self._may_be_done |= self._is_committing and fault_of(error) is Fault.OUTAGE
+            raise
         self.committed = tx
         if tx._effects:
             self.service._hint.send()
@@ -314,10 +330,15 @@ class Invocation:
             return error
         if isinstance(error, BadKey):
             return Problem(422, str(error))
-        if fault_of(error) in (Fault.OUTAGE, Fault.BUSY_POOL):
+        if self._may_be_done:
+            log.warning("%s: the outcome of a commit is unknown: %s", self.operation.name, reason(error))
+            return OutcomeUnknown()
+        if fault_of(error) is Fault.BUSY_POOL:
+            log.warning("%s: the pool is full: %s", self.operation.name, reason(error))
+            return Problem(503, "no connection to the database has become free in time")
+        if fault_of(error) is Fault.OUTAGE:
             log.warning("%s: the database is unavailable: %s", self.operation.name, reason(error))
-            is_unknown = self._is_committing and "idempotency-key" not in self.request.headers
-            return Problem(503, _MAY_BE_DONE if is_unknown else "the database does not answer")
+            return Problem(503, "the database does not answer")
         if isinstance(error, RetryAfter | OutsideSandbox):
             return Problem(503, str(error))
         code = sqlstate(error)
@@ -330,6 +351,8 @@ class Invocation:
         if code == "22023" and "is held after a rollback" in reason(error):
             return Problem.conflict("this is held after a rollback of the database, until an operator has settled it")
         self._log(self.operation.name, error)
+        if isinstance(error, FailedAfterCommit):
+            return Problem(500, "the request is done, but the service has failed after its commit")
         return Problem(500, "the request failed inside the service")
 
     def _log(self, name: str, error: Exception) -> None:

@@ -21,6 +21,7 @@ from ._watch import Watch, current_watch
 
 _OWN_CHECK = "_sagamesh_own_check"
 _REPLACED_AT = "_sagamesh_replaced_at"
+_ADDED = "_sagamesh_added"
 
 _resizing = Lock()
 
@@ -97,6 +98,16 @@ async def _drain(pool: Any) -> None:
     pool.check()
 
 
+def use_of(pool: Any) -> tuple[int, int] | None:
+    """The connections in use and the most that `pool` opens, without those that abandoned threads hold."""
+    with _resizing:
+        statistics, added = pool.get_stats(), vars(pool).get(_ADDED, 0)
+    if not statistics["pool_max"]:
+        return None
+    used = 0 if pool.closed else statistics["pool_size"] - statistics["pool_available"] - added
+    return max(used, 0), statistics["pool_max"] - added
+
+
 def make_room(pool: Any) -> Callable[[], None]:
     """Lets a blocking pool replace a connection that a thread still holds. The result undoes that."""
 
@@ -105,6 +116,7 @@ def make_room(pool: Any) -> Callable[[], None]:
             # A null pool may have no limit.
             if pool.max_size:
                 pool.resize(pool.min_size, pool.max_size + by)
+                vars(pool)[_ADDED] = vars(pool).get(_ADDED, 0) + by
 
     resize(1)
     return lambda: resize(-1)

@@ -24,7 +24,7 @@ from typing import Any
 from weakref import WeakKeyDictionary, WeakSet
 
 from ._drivers import backend_pid, cut, is_quiet
-from ._failures import FailedAfterCommit, Fault, blame, is_pool_timeout, reason
+from ._failures import FailedAfterCommit, Fault, NoConnection, blame, is_pool_timeout, reason
 from ._patience import limit
 from ._probe import NO_ANSWER, SILENCE_SECONDS, Connect, Finding, Probe, Run, Silence
 from ._watch import Watch, current_watch, time_limit
@@ -80,11 +80,15 @@ class Sentinel:
         try:
             async with asyncio.timeout(None) if self._is_async else nullcontext() as timeout:
                 if timeout:
-                    watch.give_back = lambda: timeout.reschedule(0)
+                    watch.give_back = watch.cancel = lambda: timeout.reschedule(0)
                 yield watch
         except Exception as error:
             if watch.is_overdue and not isinstance(error, FailedAfterCommit):
                 raise watch.overdue() from None
+            if watch.is_sent_back:
+                self._is_suspect = True
+                blame(late := NoConnection(), self._fault_of_wait())
+                raise late from None
             blame(error, fault := self._judge(watch, error))
             self._is_suspect |= fault is not Fault.WORK
             raise
@@ -150,8 +154,11 @@ class Sentinel:
             watch.saw(error)
         if watch.has_begun or watch.is_down:
             return Fault.OUTAGE if watch.is_down else Fault.WORK
-        # A pool that cannot connect reports a timeout too.
-        return Fault.BUSY_POOL if is_pool_timeout(error) and not self._finding.trouble else Fault.OUTAGE
+        return self._fault_of_wait() if is_pool_timeout(error) else Fault.OUTAGE
+
+    def _fault_of_wait(self) -> Fault:
+        """A pool that cannot connect makes its callers wait too."""
+        return Fault.OUTAGE if self._finding.trouble else Fault.BUSY_POOL
 
     def _need(self, seconds: int) -> "_Shift":
         self._needed_until = max(self._needed_until, time.monotonic() + seconds)
@@ -193,6 +200,8 @@ class Sentinel:
             self._cut_unbegun(probed_at)
             with self._lock:
                 watches = list(self._watches)
+            for watch in watches:
+                watch.send_back(self._fault_of_wait())
             for watch in filter(Watch.expire, watches):
                 self._abandon(watch.connection)
                 woken.set()

@@ -88,7 +88,7 @@ async def dispatch(service: Registry[Any], kind: str, name: str, body: Any, requ
             work = _deliveries.reset(database, hooks, body["delivery"])
         case _:
             return Response.text(404, f"{service.name} has no {kind}/{name}: run `meshctl sync`, and deploy both")
-    in_thread = host.in_spare_thread if _is_batch(body) else host.in_thread
+    in_thread = host.in_spare_thread if _is_batch(body) else host.in_delivery_thread
     return await run(work, is_async=database.is_async, in_thread=in_thread)
 
 

@@ -85,9 +85,9 @@ class Threads(Executor):
 
 
 workers = Threads(64)
-"""The threads of requests and lone deliveries. The event loop's own executor has too few on a small machine."""
+"""The threads of requests. The event loop's own executor has too few on a small machine."""
 spares = Threads(sys.maxsize)
-"""The threads of outside calls, cron runs and lists. The sidecar limits their number, so none has to wait."""
+"""The threads of deliveries, outside calls and cron runs. The sidecar limits their number, so none has to wait."""
 
 
 def current_job() -> Future[Any] | None:

@@ -10,11 +10,13 @@ from threading import Lock
 from typing import Any
 
 from ._drivers import cut, takes_writes
-from ._failures import Fault, blame, is_busy, reports_trouble, sqlstate
+from ._failures import Fault, NoConnection, blame, is_busy, reports_trouble, sqlstate
 from ._patience import limit
 from ._threads import current_job
 
 _CHECKOUT_SECONDS_MAX = 15
+# The sidecar allows for this wait beside a delivery's timeout.
+_DELIVERY_CHECKOUT_SECONDS = 5
 _IDLE_SECONDS_MAX = 30
 
 time_limit: ContextVar[float | None] = ContextVar("time_limit", default=None)
@@ -35,6 +37,8 @@ class Watch:
         """Since when the connection owes its first answer, which waits for no lock."""
         self.give_back: Callable[[], Callable[[], None] | None] = lambda: None
         """Frees the connection's place in the pool while the handler still runs. Its result undoes that."""
+        self.cancel: Callable[[], None] = lambda: None
+        """Cancels the transaction's block, if that is async."""
         self.has_begun = self.is_committing = self.is_down = self.is_overdue = False
         self.is_refused = False
         """Whether a busy pooler has closed the connection, so that new ones would only add to its load."""
@@ -42,7 +46,10 @@ class Watch:
         """Whether the begin has lost a connection, and is on its second."""
         self.is_shared = False
         """Whether it is the transaction of a batch."""
-        self._deadline = math.inf if seconds is None else time.monotonic() + seconds
+        self.is_sent_back = False
+        """Whether the wait for a connection was given up."""
+        self._waits_until = math.inf if seconds is None else time.monotonic() + self.checkout_seconds
+        self._deadline = math.inf
         self._member_deadline = math.inf
         self._job = current_job()
         self._is_released = False
@@ -51,12 +58,30 @@ class Watch:
 
     @property
     def checkout_seconds(self) -> float:
-        """The longest wait for a connection. It ends before the sidecar's timeout, which would use an attempt."""
-        return min(self.seconds / 2 if self.seconds else float("inf"), limit(_CHECKOUT_SECONDS_MAX))
+        """The longest wait for a connection. It is no part of the transaction's time."""
+        return limit(_CHECKOUT_SECONDS_MAX if self.seconds is None else _DELIVERY_CHECKOUT_SECONDS)
 
     def begin(self) -> None:
         """The connection has answered. From here on, an error is the work's unless `saw` finds otherwise."""
-        self.has_begun, self.is_down, self.is_refused, self.asked_at = True, False, False, None
+        with self._lock:
+            if self.is_sent_back:
+                raise NoConnection()
+            if self.seconds is not None:
+                self._deadline = time.monotonic() + self.seconds
+            self.has_begun, self.is_down, self.is_refused, self.asked_at = True, False, False, None
+
+    def send_back(self, fault: Fault) -> None:
+        """Ends a wait that has lasted too long. Not every pool takes a timeout for one caller."""
+        with self._lock:
+            is_waiting = self.connection is None and not (self.is_repeated or self.is_sent_back or self._is_released)
+            if not is_waiting or self.has_begun or time.monotonic() < self._waits_until:
+                return
+            self.is_sent_back = True
+            self.cancel()
+        if self._job:
+            blame(error := NoConnection(), fault)
+            with suppress(InvalidStateError):
+                self._job.set_exception(error)
 
     def start_over(self) -> bool:
         """Prepares a second begin if the first has lost its connection, and returns whether it has."""

@@ -48,6 +48,7 @@ Tx: TypeAlias = _effects.Tx[BaseDatabaseWrapper, Publishes]
 # A lone transaction runs in the request's own thread, whose connections Django manages.
 _HOST = Host(
     in_thread=lambda function: sync_to_async(function)(),
+    in_delivery_thread=lambda function: sync_to_async(function)(),
     in_spare_thread=in_spare_thread,
     answered_errors=(Http404, PermissionDenied, BadRequest),
     can_share=False,
@@ -166,6 +167,10 @@ class Django(Adapter[BaseDatabaseWrapper]):
         db.ensure_connection()
         self._sentinel.hold(db.connection)
         watch.begin()
+
+    def _pool_use(self) -> tuple[int, int] | None:
+        pool = getattr(connections[self.using], "pool", None)
+        return _pools.use_of(pool) if pool else None
 
     async def _connect_apart(self) -> Any:
         settings = connections.settings[self.using]

@@ -99,6 +99,9 @@ class _OnPool(Adapter[Db]):
         if db.isolation_level is not IsolationLevel.READ_COMMITTED:
             await self._isolation.enforce(_cursor(db))
 
+    def _pool_use(self) -> tuple[int, int] | None:
+        return _pools.use_of(self.pool)
+
     async def _connect_apart(self) -> Any:
         _pools.adopt(self.pool, self._sentinel, is_async=self.is_async)
         db = await _pools.connect_apart(self.pool)

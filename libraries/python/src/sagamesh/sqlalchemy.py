@@ -18,6 +18,7 @@ from sqlalchemy import URL, Connection, CreateEnginePlugin, Dialect, Engine, cre
 from sqlalchemy.dialects import plugins
 from sqlalchemy.ext.asyncio import AsyncEngine, AsyncSession, async_sessionmaker, create_async_engine
 from sqlalchemy.orm import Session, scoped_session, sessionmaker
+from sqlalchemy.pool import QueuePool
 from sqlalchemy.util import greenlet_spawn
 
 from . import _effects
@@ -169,6 +170,12 @@ class _OnEngine(Adapter[Db]):
             self._sentinel.answered(watch.connection)
         watch.begin()
         owned.begin()
+
+    def _pool_use(self) -> tuple[int, int] | None:
+        pool = self._adopt().pool
+        if not isinstance(pool, QueuePool) or pool._max_overflow < 0:
+            return None
+        return pool.checkedout(), pool.size() + pool._max_overflow
 
     async def _connect_apart(self) -> Any:
         engine = self._adopt()

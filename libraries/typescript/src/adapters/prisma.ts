@@ -110,6 +110,7 @@ export function prisma<PrismaClient extends Client>(client: PrismaClient): Datab
     ...plain,
     transaction,
     inspect: async (check) => (await current()).inspect(check),
+    poolUse: () => pooled?.poolUse(),
     async query(db, text, values) {
       if (sessionOf(db) || !text.includes("mesh.claim_request(")) return plain.query(db, text, values);
       const { claimant } = await current();

@@ -47,8 +47,8 @@ export function submit<Db>(request: Accepted<Db>, bytes: number): Promise<Execut
   return runBatched && bytes <= BODY_BYTES_MAX ? runBatched(request) : execute(request);
 }
 
-function runAlone<Db>({ request, scope, answer }: Member<Db>): Promise<Sample> {
-  const running = scope.runInAsyncScope(() => execute(request));
+function runAlone<Db>({ request, scope, answer }: Member<Db>, lost?: LostCommit): Promise<Sample> {
+  const running = scope.runInAsyncScope(() => execute(request, lost));
   answer(running);
   return running.then(
     ({ handlerMs }) => (handlerMs === undefined ? undefined : [handlerMs]),
@@ -82,10 +82,10 @@ async function runTogether<Db>(registry: Registry<Db>, members: [Member<Db>, ...
   } catch (error) {
     noteAlone(registry, operation.name, error);
     for (const [index, member] of members.entries()) {
+      const lost = error instanceof LostCommit && handled[index] ? error : undefined;
       // Without a key, another run could not find out whether the commit has succeeded.
-      const isInDoubt = error instanceof LostCommit && handled[index] && !member.request.hasKey;
-      if (isInDoubt) member.answer(Promise.reject(error));
-      else void runAlone(member);
+      if (lost && !member.request.hasKey) member.answer(Promise.reject(lost));
+      else void runAlone(member, lost);
     }
     return error instanceof Outage || error instanceof Busy ? undefined : "failed";
   }

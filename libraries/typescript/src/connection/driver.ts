@@ -33,7 +33,7 @@ export interface Client extends EventEmitter {
 export interface Pool extends EventEmitter {
   connect(...args: unknown[]): Promise<Client>;
   readonly Client: new (options: object) => Client;
-  readonly options: { readonly connectionTimeoutMillis?: number };
+  readonly options: { readonly max: number; readonly connectionTimeoutMillis?: number };
   readonly idleCount: number;
   readonly totalCount: number;
   readonly ending: boolean;

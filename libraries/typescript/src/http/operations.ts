@@ -3,7 +3,7 @@
 import { submit } from "../batch/requests.ts";
 import type { Context } from "../effects.ts";
 import { BadKey, Reject, RetryAfter } from "../errors.ts";
-import { LostCommit, Outage, serverError } from "../failure.ts";
+import { Busy, LostCommit, Outage, serverError } from "../failure.ts";
 import { explain, fieldErrors } from "../json.ts";
 import { awaitOutcome, lostRace, waitSeconds } from "../operation.ts";
 import type { Accepted, Executed, Operation, RequestHead, Submission } from "../operation.ts";
@@ -80,12 +80,21 @@ export function render({ reply, replayed }: Executed, headers: Record<string, st
   });
 }
 
+/** The one 503 that may follow a commit. */
+class OutcomeUnknown extends Problem {
+  constructor() {
+    const cause = "the connection to the database was lost during the commit, so the request may have been done";
+    super(503, `${cause}; with an Idempotency-Key it can be repeated safely`);
+  }
+
+  override toJSON(): Record<string, unknown> {
+    return { ...super.toJSON(), type: "urn:mesh:problem:outcome-unknown" };
+  }
+}
+
 /** Why the request cannot be served now, if it is worth repeating. */
 function whyUnavailable(error: unknown): string | undefined {
-  if (error instanceof LostCommit) {
-    const remedy = "with an Idempotency-Key it can be repeated safely";
-    return `the connection to the database was lost during the commit, so the request may have been done; ${remedy}`;
-  }
+  if (error instanceof Busy) return error.message;
   if (error instanceof Outage) return "the database does not answer";
   if (error instanceof RetryAfter) return "the service cannot take the request now";
   if (lostRace(error)) return "too many requests change the same resource at once";
@@ -104,6 +113,7 @@ export function renderFailure<Db>(
   if (error instanceof BadKey) return respond(Problem.invalid([{ field: error.field, detail: error.detail }]));
   if (lostRace(error) === "unique key") return respond(Problem.conflict("something with this identity exists already"));
   registry.log(`${operation.route} failed:`, error, given);
+  if (error instanceof LostCommit) return respond(new OutcomeUnknown(), { "retry-after": "1" });
   const [reason, seconds] = [whyUnavailable(error), error instanceof RetryAfter ? error.seconds : 1];
   if (reason) return respond(new Problem(503, reason), { "retry-after": String(seconds) });
   if (error instanceof Reject && error.message.includes("is held after a rollback")) {

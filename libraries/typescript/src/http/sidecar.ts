@@ -6,7 +6,7 @@ import { answerList } from "../batch/lists.ts";
 import { checkSynchronous, recorder, type Effect } from "../effects.ts";
 import { Reject, RetryAfter } from "../errors.ts";
 import { Outage, reasonOf } from "../failure.ts";
-import { whyUnready } from "../health.ts";
+import { poolHeader, whyUnready } from "../health.ts";
 import { execute, type Submission } from "../operation.ts";
 import { masked, valuesIn, withoutSecrets } from "../redaction.ts";
 import { findRedo, runRedo } from "../redo.ts";
@@ -56,7 +56,8 @@ async function dispatch<Db>(registry: Registry<Db>, kind: string, name: string, 
     registry.hint.learn((body as { hint_port?: unknown } | null)?.hint_port);
     const reason = await whyUnready(registry);
     const response = reason === undefined ? json(204, undefined) : text(503, reason);
-    return { ...response, headers: { ...response.headers, "mesh-library": VERSION } };
+    const pool = reason === undefined ? poolHeader(registry) : {};
+    return { ...response, headers: { ...response.headers, ...pool, "mesh-library": VERSION } };
   }
 
   const subscriber = kind === "subscribers" && registry.subscribers.get(name);

@@ -100,7 +100,9 @@ async fn the_status_and_the_claim_decide_and_a_program_that_is_down_uses_no_atte
     a_closed_connection_costs_only_a_poison_event_its_attempts(&world).await;
     a_failure_after_a_committed_claim_is_reported(&world, &sidecar).await;
     a_failure_after_a_claim_in_autocommit_is_a_dead_letter(&world).await;
+    events_in_the_answer_to_a_claim_are_a_dead_letter_whose_work_is_not_repeated(&world).await;
     sql_functions_take_the_types_that_publish_casts(&world).await;
+    only_dead_letters_are_logged_as_such(&sidecar);
 }
 
 async fn a_failure_after_a_claim_in_autocommit_is_a_dead_letter(world: &Scripted) {
@@ -113,6 +115,24 @@ async fn a_failure_after_a_claim_in_autocommit_is_a_dead_letter(world: &Scripted
     world.project.expect(0, "dead redrive --service notes --reason claimed_alone --yes --because checked").await;
     until(&world.pool, written, "autocommit lucky transaction").await;
     until(&world.pool, "select count(*) from mesh.inbox where is_claimed_alone", 0).await;
+}
+
+async fn events_in_the_answer_to_a_claim_are_a_dead_letter_whose_work_is_not_repeated(world: &Scripted) {
+    let letters = "select count(*) from mesh.dead_letter where reason = 'events_in_reply'";
+    world.publish(&["replying"]).await;
+    until(&world.pool, letters, 1).await;
+    assert_details(world, &[("replying", "not published (notes.note_taken.v1)")]).await;
+    world.project.expect(0, "dead redrive --service notes --reason events_in_reply --yes --because published").await;
+    until(&world.pool, letters, 0).await;
+    until(&world.pool, "select count(*) from note where key = 'replying'", 1).await;
+    assert_eq!(world.program.requests_for("replying"), 1);
+}
+
+/// The second event of `rejected` was parked behind the first, and `busy` for its retries.
+fn only_dead_letters_are_logged_as_such(sidecar: &ChildProcess) {
+    let log = sidecar.log_tail(10_000);
+    let errors = Vec::from_iter(log.lines().filter(|line| line.contains("the delivery was dead-lettered")));
+    assert_eq!(errors.len(), 8, "{errors:#?}");
 }
 
 async fn sql_functions_take_the_types_that_publish_casts(world: &Scripted) {
@@ -160,7 +180,6 @@ async fn a_failure_after_a_committed_claim_is_reported(world: &Scripted, sidecar
         log.lines().any(|line| line.contains("WARN") && line.contains("400 Bad Request: the shelf is full")),
         "{log}"
     );
-    assert!(log.contains("its events, which need"), "the reply for `fine` has an event: {log}");
     for (key, is_marked) in [("committed", true), ("crashed", true), ("fine", false)] {
         let shown = world.project.expect(0, &format!("flows show {key}")).await.out;
         assert_eq!(shown.contains("notes/take-note failed on NoteRequested after its claim"), is_marked, "{shown}");

@@ -192,7 +192,7 @@ async fn answer(State(script): State<Arc<Script>>, uri: Uri, headers: HeaderMap,
         }
         _ => match script.commit(&event, event_type).await {
             Ok(()) if key == "committed" => (StatusCode::BAD_REQUEST, "the shelf is full").into_response(),
-            Ok(()) if key == "fine" => ([("ce-type", event_type)], "{}").into_response(),
+            Ok(()) if key == "replying" => ([("ce-type", event_type)], "{}").into_response(),
             Ok(()) => "OK".into_response(),
             Err(error) => (StatusCode::INTERNAL_SERVER_ERROR, error.to_string()).into_response(),
         },

@@ -145,7 +145,12 @@ impl<S: DeadLetterStore> Control<S> {
             });
         }
         let versions = self.lifecycle.readiness().versions();
-        StatusReply { readiness, database_connections, versions, gap: self.lifecycle.readiness().gap() }
+        StatusReply {
+            readiness, database_connections,
+            versions,
+            gap: self.lifecycle.readiness().gap(),
+            full_pool: self.context.connections.full(),
+        }
     }
 
     async fn explain(&self, ExplainRequest { events, keys }: ExplainRequest) -> Result<ExplainReply, Refused> {

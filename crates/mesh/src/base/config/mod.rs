@@ -58,7 +58,7 @@ pub struct Arguments {
     #[command(flatten)]
     pub process: ProcessArguments,
 
-    /// Maximum database connections for requests and handlers; the runtime opens five more [default: 16]
+    /// Maximum database connections for requests and handlers; the runtime opens up to five more [default: 16]
     #[arg(long, env = "MESH_DATABASE_CONNECTIONS_MAX", value_name = "COUNT", global = true)]
     pub database_connections_max: Option<String>,
 
@@ -203,7 +203,7 @@ const KV_CONCURRENCY: u32 = 64;
 /// The limit without a database, where no pool size bounds the concurrency.
 const CONCURRENCY_MAX: u32 = 1_000;
 /// Connections that event handlers never take, so that requests are served under any backlog.
-const CONNECTIONS_RESERVED: u32 = 2;
+pub(crate) const CONNECTIONS_RESERVED: u32 = 2;
 const NEWER_VERSION_WAIT: Duration = Duration::from_secs(600);
 /// At level info the NATS client repeats what this crate already logs.
 const LOG_FILTER: &str = "info,async_nats=warn";

@@ -79,7 +79,8 @@ impl Registry {
                 _ => (None, None, false),
             };
             let path = if is_pure { "steps" } else { "subscribers" };
-            let endpoint = Endpoint::new(program, path, name, options.policy.timeout);
+            let mut endpoint = Endpoint::new(program, path, name, options.policy.timeout);
+            endpoint.has_transaction = kind.is_transaction_of_library();
             let steps = saga.clone().filter(|_| is_pure).map(|saga| {
                 Arc::new(Steps { subscriber: Arc::clone(&subscriber), endpoint: endpoint.clone(), saga, field })
             });
@@ -158,7 +159,8 @@ impl RemoteClaim for Request {
             let answer = match self.ending.as_ref().map(Ending::path_and_fields) {
                 None => endpoint.post(EVENT, key, event, trace).await?,
                 Some((path, fields)) => {
-                    let endpoint = Endpoint::new(&endpoint.program, path, subscriber.name, endpoint.timeout);
+                    let mut endpoint = Endpoint::new(&endpoint.program, path, subscriber.name, endpoint.timeout);
+                    endpoint.has_transaction = true;
                     endpoint.post(JSON, key, format!(r#"{{"event":{event},{fields}}}"#), trace).await?
                 }
             };
@@ -207,6 +209,10 @@ impl PreparedCall for Calling {
             of.allowed().check(&answered.effects)?;
             Ok(serde_json::to_string(&answered)?)
         })
+    }
+
+    fn has_recording_handler(&self) -> bool {
+        self.ending_to_record().is_some()
     }
 
     fn answer(&mut self, result: String) {

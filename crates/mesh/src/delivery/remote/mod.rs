@@ -22,6 +22,7 @@ use crate::handler::remote::RemoteSubscriber;
 use event::RemoteEvent;
 
 pub(crate) use event::ProgramCommits;
+pub(crate) use webhook::EventsInReply;
 
 struct Remote {
     subscriber: Arc<RemoteSubscriber>,

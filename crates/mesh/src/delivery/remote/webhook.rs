@@ -25,6 +25,15 @@ use crate::handler::tx::untyped::UntypedEvent;
 /// The most different warnings about one subscriber's replies. They quote names that the program chooses.
 const WARNINGS_MAX: usize = 32;
 
+/// The error of a program that claims its deliveries, and answers with events of these types. They could be published only after
+/// its commit, and a crash in between would lose them.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "the answer to a claimed delivery has events, which are not published ({0:.300}): call `mesh.publish` in the transaction \
+     that claims, or set `mode = \"reply\"`"
+)]
+pub(crate) struct EventsInReply(String);
+
 struct Webhook {
     subscriber: Arc<RemoteSubscriber>,
     /// The warnings about its replies that have been logged.
@@ -65,19 +74,19 @@ impl Webhook {
     }
 
     /// The part of a reply that is published. The log names the rest.
-    fn published(&self, mut replied: Vec<ReplyEvent>) -> Vec<StoredEvent> {
-        if self.subscriber.publishes.is_empty() {
+    fn published(&self, mut replied: Vec<ReplyEvent>) -> Result<Vec<StoredEvent>, Failure> {
+        if self.subscriber.publishes.is_empty() || !self.replies() {
             // What remains is rejected as undeclared, so that it can be redriven once it is in `publishes`.
             replied.retain(|reply| self.is_new_event(&reply.event.event_type));
         }
         if !replied.is_empty() && !self.replies() {
-            self.warn_once("its events, which need `mode = \"reply\"` and `publishes`");
-            return Vec::new();
+            let types = Vec::from_iter(replied.into_iter().map(|reply| reply.event.event_type));
+            return Err(Failure::Reject(EventsInReply(types.join(", ")).into()));
         }
         for name in replied.iter().flat_map(reply::unpublished) {
             self.warn_once(&format!("the attribute `{:.40}`", name.escape_debug().to_string()));
         }
-        replied.into_iter().map(StoredEvent::from).collect()
+        Ok(replied.into_iter().map(StoredEvent::from).collect())
     }
 
     /// Whether a reply's `type` is meant for the mesh. Another system's JSON may have such a field too, or echo the request.
@@ -105,7 +114,7 @@ impl Request {
             tokio::time::timeout_at(deadline, posted).await.map_err(|_| TimedOut(timeout))?
         };
         let replied = ProgramHealth::guard(transport.health().map(Arc::as_ref), &[key], request).await?;
-        Ok(self.webhook.published(replied))
+        self.webhook.published(replied)
     }
 
     fn validated(&self, replied: &[StoredEvent]) -> Result<Vec<(UntypedEvent, FlowContext)>, Failure> {
@@ -139,6 +148,10 @@ impl PreparedCall for Replying {
             self.request.validated(&replied)?;
             Ok(serde_json::to_string(&replied)?)
         })
+    }
+
+    fn has_recording_handler(&self) -> bool {
+        false
     }
 
     fn answer(&mut self, result: String) {

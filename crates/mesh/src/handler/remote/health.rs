@@ -11,6 +11,7 @@ use control::status::Versions;
 use futures_util::future::BoxFuture;
 use uuid::Uuid;
 
+use crate::base::connections::PoolUse;
 use crate::base::patience;
 use crate::handler::failure::Failure;
 
@@ -63,6 +64,11 @@ pub trait HealthCheck: Send + Sync {
     fn versions(&self) -> Option<Versions> {
         None
     }
+
+    /// The library's pool according to its latest answer, if that has a limit.
+    fn pool(&self) -> Option<PoolUse> {
+        None
+    }
 }
 
 /// The error of a request that has met its timeout.
@@ -107,6 +113,10 @@ impl ProgramHealth {
 
     pub(crate) fn versions(&self) -> Option<Versions> {
         self.check.versions()
+    }
+
+    pub(crate) fn pool(&self) -> Option<PoolUse> {
+        self.check.pool()
     }
 
     /// Whether the program hangs, and no handler within its timeout can be the reason.
@@ -168,7 +178,8 @@ impl ProgramHealth {
         }
     }
 
-    async fn latest(&self) -> Condition {
+    /// The result of the latest check. If there has been none, it makes one.
+    pub(crate) async fn latest(&self) -> Condition {
         let known = self.state().condition.clone();
         match known {
             Some(condition) => condition,

@@ -34,6 +34,9 @@ const NOT_FOUND: u16 = 404;
 /// The time for a program to check a value against its type.
 pub(crate) const CHECK_WITHIN: Duration = Duration::from_secs(5);
 
+/// A library waits five seconds for a connection, and then sends its delivery back. This leaves it a second to do so.
+const CONNECTION_WITHIN: Duration = Duration::from_secs(6);
+
 /// The declarations of a program on a library.
 pub struct Library {
     /// The way to the program.
@@ -159,12 +162,14 @@ pub(crate) struct Endpoint {
     pub(crate) program: Arc<dyn Program>,
     path: String,
     pub(crate) timeout: Duration,
+    /// Whether the library waits for a connection first, which the timeout does not cover.
+    pub(crate) has_transaction: bool,
 }
 
 impl Endpoint {
     /// The path `/mesh/<kind>/<name>`.
     pub(crate) fn new(program: &Arc<dyn Program>, kind: &str, name: &str, timeout: Duration) -> Self {
-        Self { program: Arc::clone(program), path: format!("/mesh/{kind}/{name}"), timeout }
+        Self { program: Arc::clone(program), path: format!("/mesh/{kind}/{name}"), timeout, has_transaction: false }
     }
 
     /// Posts `body`, unless the program cannot work.
@@ -215,7 +220,8 @@ impl Endpoint {
         body: String,
         trace: Option<TraceContext>,
     ) -> Result<Answer, Failure> {
-        let deadline = Instant::now() + patience::limit(self.timeout);
+        let connecting = if self.has_transaction { CONNECTION_WITHIN } else { Duration::ZERO };
+        let deadline = Instant::now() + connecting + patience::limit(self.timeout);
         let post = |is_resend| Post { key, event: body.clone(), trace: trace.clone(), is_resend };
         let requests = async {
             let answer = self.program.ask(&self.path, media_type, post(false)).await;

@@ -29,6 +29,8 @@ pub(in crate::http) enum Kind {
     Internal,
     /// The service is temporarily unavailable.
     Unavailable,
+    /// The request may have been committed.
+    OutcomeUnknown,
 }
 
 impl Kind {
@@ -48,6 +50,7 @@ impl Kind {
             Self::IdempotencyKeyReused => "idempotency-key-reused",
             Self::Internal => "internal",
             Self::Unavailable => "unavailable",
+            Self::OutcomeUnknown => "outcome-unknown",
         }
     }
 }

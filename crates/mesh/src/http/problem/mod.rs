@@ -164,9 +164,16 @@ impl Problem {
         self
     }
 
-    pub(super) fn with_detail(mut self, detail: impl Into<String>) -> Self {
-        self.detail = detail.into();
-        self
+    /// 503 for a request whose COMMIT got no response.
+    pub(super) fn outcome_unknown() -> Self {
+        let detail = "the connection to the database was lost during the commit, so the request may have been done; with an \
+                      Idempotency-Key it can be repeated safely";
+        Self::new(StatusCode::SERVICE_UNAVAILABLE, Kind::OutcomeUnknown, detail).retry_after(RETRY_AFTER)
+    }
+
+    /// This failure, of a request whose COMMIT got no response. A refusal stays, because the request's key has decided then.
+    pub(super) fn in_doubt(self) -> Self {
+        if self.status.is_server_error() { Self { source: self.source, ..Self::outcome_unknown() } } else { self }
     }
 
     pub(super) fn lost(mut self, race: Race) -> Self {

@@ -27,7 +27,7 @@ pub(super) struct Session {
 
 impl Session {
     pub(super) fn of(pool: PgPool, links: &Links) -> Self {
-        let keeper = Keeper::new(pool, links.clone(), 1);
+        let keeper = Keeper::with_places(pool, links.clone(), 1);
         Self { keeper, place: None, known: HashSet::new(), has_new_backend: false }
     }
 

@@ -23,8 +23,8 @@ use crate::postgres::errors::{is_cancelled, is_conflict, is_outage};
 /// only create duplicates.
 const BACKOFF: Backoff = Backoff { first: Duration::from_millis(200), longest: Duration::from_secs(2) };
 
-/// The maximum number of concurrent moves.
-const MOVES_MAX: usize = 2;
+/// The connections of the reader and of the leases. Each further one of the relay's pool runs a move.
+const OTHER_CONNECTIONS: usize = 2;
 
 /// How long a move waits for the rows of further rounds. Each move is a commit, and no saga waits for it. After a crash the rows
 /// are published again, and the stream drops them as duplicates.
@@ -105,7 +105,8 @@ impl Settler {
         if self.add(identity, &rows) {
             return Vec::new();
         }
-        let finished = self.finish(MOVES_MAX - 1).await;
+        let moves_max = (self.pool.options().get_max_connections() as usize).saturating_sub(OTHER_CONNECTIONS);
+        let finished = self.finish(moves_max.saturating_sub(1)).await;
         let (sender, more) = mpsc::unbounded_channel();
         self.gathering = gathers.then_some((identity, sender));
         let sequences = rows.iter().map(|row| row.seq).collect();

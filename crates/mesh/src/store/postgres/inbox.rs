@@ -17,7 +17,8 @@ use super::calls::{self, Called};
 use super::claims::{self, Claim};
 use super::dead_letter::{self, Letter};
 use super::{SqlInbox, erasure, explain, found_rows, held, key_order, pacing, read_position};
-use crate::base::failpoints;
+use crate::base::connections::Held;
+use crate::base::{failpoints, patience, uncounted};
 use crate::delivery::content::Content;
 use crate::delivery::dead_letter::DeadLetter;
 use crate::delivery::registry::Prepared;
@@ -25,7 +26,7 @@ use crate::delivery::{
     Attempts, BatchError, Begun, Ended, Execution, Inbox, Incoming, Next, OrderSetting, Outage, Outcome, ReadPosition,
     Unit, Verdict, Waiting,
 };
-use crate::handler::failure::Failure;
+use crate::handler::failure::{Failure, Postponed};
 use crate::handler::rate::Rate;
 use crate::handler::subscriber::Handled;
 use crate::handler::tx::{FoundRows, Tx};
@@ -33,6 +34,9 @@ use crate::outbox::flows;
 use crate::postgres::errors::{database_error, is_outage};
 use crate::store::Records;
 use crate::store::operation::OperationError;
+
+/// How long the result of a call waits for a connection before it is parked. It is stored, so the call is not made again.
+const CONNECTION_WITHIN: Duration = Duration::from_secs(5);
 
 impl Inbox for SqlInbox {
     type Context = Tx;
@@ -102,6 +106,10 @@ impl Inbox for SqlInbox {
         if let Err(ended) = self.call_outside(&execution, &mut *handler).await {
             return ended;
         }
+        let _connection = match self.connection_to_record(execution.name, &mut *handler).await {
+            Ok(connection) => connection,
+            Err(postponed) => return Ended::Failed(postponed.into()),
+        };
         if let Some(remote) = handler.remote_claim() {
             let ended = super::remote::run(&self, execution, handler, &*remote, None).boxed().await;
             return ended.unwrap_or_else(|Outage(why)| Ended::Outage(why));
@@ -201,6 +209,21 @@ impl Inbox for SqlInbox {
 }
 
 impl SqlInbox {
+    /// An outside call holds no connection, so the handler that records its result takes its turn for one only now.
+    async fn connection_to_record(
+        &self,
+        subscriber: &'static str,
+        handler: &mut dyn Prepared,
+    ) -> Result<Option<Held>, Postponed> {
+        if !handler.outside_call().is_some_and(|call| call.has_recording_handler()) {
+            return Ok(None);
+        }
+        let taking =
+            tokio::time::timeout(patience::limit(CONNECTION_WITHIN), self.context.connections.take(subscriber));
+        let postponed = |_| Postponed { delay: Duration::ZERO, why: "it waits for a free connection".to_owned() };
+        uncounted::wait(taking).await.map_err(postponed)
+    }
+
     /// Gives the handler the result of its outside call, if it makes one.
     pub(crate) async fn call_outside(
         &self,
@@ -238,7 +261,8 @@ impl Execution<Letter> {
             Ok(metadata) => metadata,
             Err(error) => return Ended::Undecodable(error.clone()),
         };
-        let mut tx = match Tx::begin_reaction(&inbox.database, &inbox.context, self.name, cause).await {
+        let begun = uncounted::wait(Tx::begin_reaction(&inbox.database, &inbox.context, self.name, cause)).await;
+        let mut tx = match begun {
             Ok(tx) => tx,
             Err(error) => return Ended::Outage(error.to_string()),
         };

@@ -14,7 +14,7 @@ use crate::base::ops::OpsEvent;
 use crate::base::redaction::MASKED;
 use crate::delivery::dead_letter::refusal::{Failed, Refusal, SPENT, is_spent, used_before};
 use crate::delivery::dead_letter::signature::signature;
-use crate::delivery::{DeadReason, Ended, ErasedSubscriber, Inbox, Incoming, ParkReason, Verdict};
+use crate::delivery::{DeadReason, Ended, ErasedSubscriber, Inbox, Incoming, ParkReason, Verdict, reporting};
 use crate::handler::failure::{Failure, Postponed, text_of};
 
 /// One counted execution of a dead letter.
@@ -191,6 +191,9 @@ impl<I: Reruns> Engine<I> {
         );
         if !self.delivery.inbox.fail(run, &failed).await? {
             return Ok(End::Unended);
+        }
+        if run.reason == "retrying" && failed.retry_after.is_none() {
+            reporting::dead_lettered(subscriber, run.event_id, failed.reason, &logged);
         }
         metrics::redrive_failed(subscriber);
         self.emit(OpsEvent::redrive_failed(subscriber, run.event_id, run.job, &logged));

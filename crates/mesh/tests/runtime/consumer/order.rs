@@ -4,9 +4,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use mesh::{Failure, Handled, Received, Subscriber, Tx};
 use uuid::Uuid;
 
-use crate::probe::{Act, AnswerOpened, Opened, opened, service};
+use crate::probe::{Act, AnswerOpened, Answered, LOCK, Opened, opened, service};
 use crate::world::World;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -61,5 +62,39 @@ async fn a_hanging_handler_releases_its_worker_slot() {
     world.until_count("select count(*) from effect", 29).await;
     let entered = subscriber.entries().iter().filter(|entry| entry.key == Uuid::from_u128(1)).count();
     assert!(entered <= 2, "{entered}: perhaps in a batch, then alone, and not again while that run hangs");
+    running.stop().await.unwrap();
+}
+
+struct NoteAnswer;
+
+impl Subscriber for NoteAnswer {
+    const NAME: &'static str = "note-answer";
+    type Event = Answered;
+
+    async fn handle(&self, _: &mut Tx, _: Received<Answered>) -> Result<Handled, Failure> {
+        Ok(Handled::Effect)
+    }
+}
+
+/// The pool is that of a new project. Of its eight connections, two are for requests and one is for another subscriber.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn slow_keys_leave_connections_to_other_subscribers() {
+    const SLOW: &str =
+        "select count(*) from pg_stat_activity where datname = current_database() and wait_event = 'advisory'";
+    let world = World::start().await;
+    let mut config = world.config();
+    config.database_connections_max = 8;
+    config.process.concurrency = 6;
+    let service = service().subscribe(AnswerOpened::script(|_| Act::Lock)).subscribe(NoteAnswer);
+    let running = mesh::testing::Running::start(service, config).await.unwrap();
+    let mut holder = world.pool().begin().await.unwrap();
+    sqlx::query(LOCK).execute(&mut *holder).await.unwrap();
+    running.publish(&Vec::from_iter((1..=12).map(|key| opened(key, 1)))).await.unwrap();
+    world.until_count(SLOW, 5).await;
+
+    running.publish(&Vec::from_iter((21..=23).map(|key| Answered { id: Uuid::from_u128(key), n: 1 }))).await.unwrap();
+    world.until_count("select count(*) from mesh.inbox where subscriber = 'note-answer'", 3).await;
+    holder.rollback().await.unwrap();
+    world.until_count("select count(*) from effect", 12).await;
     running.stop().await.unwrap();
 }

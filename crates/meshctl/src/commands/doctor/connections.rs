@@ -1,4 +1,4 @@
-//! Warns before a database server runs out of connections.
+//! Warns of a full pool, and before a database server runs out of connections.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,10 +19,14 @@ struct Server<'a> {
     unused: u64,
 }
 
-/// One check for each server. Replicas of earlier releases do not count their server, and are left out.
+/// One check for each server, and a warning for each service with a full pool. Replicas of earlier releases do not count their server, and are left out.
 pub(super) fn check<'a>(replicas: impl IntoIterator<Item = (&'a str, &'a StatusReply)>) -> Vec<Check> {
     let mut servers: BTreeMap<u64, Server<'_>> = BTreeMap::new();
+    let mut full_pools = BTreeMap::new();
     for (service, reply) in replicas {
+        if let Some(detail) = &reply.full_pool {
+            full_pools.insert(service, of_full_pool(service, detail));
+        }
         let Some(counts) = &reply.database_connections else { continue };
         let Some(started) = counts.get("server_started") else { continue };
         let count = |name: &str| counts.get(name).copied().unwrap_or_default();
@@ -35,7 +39,12 @@ pub(super) fn check<'a>(replicas: impl IntoIterator<Item = (&'a str, &'a StatusR
             server.unused += count("most").saturating_sub(count("open"));
         }
     }
-    servers.into_values().map(of_server).collect()
+    servers.into_values().map(of_server).chain(full_pools.into_values()).collect()
+}
+
+fn of_full_pool(service: &str, detail: &str) -> Check {
+    let remedy = "look for slow handlers or locks, or raise `connections` in mesh.toml (docs/operate.md)";
+    Check::warning(Finding::PoolFull, format!("pool of {service}"), format!("it is full; {detail}"), remedy)
 }
 
 fn of_server(Server { services, most, open, unused }: Server<'_>) -> Check {
@@ -65,6 +74,12 @@ mod tests {
 
     fn states(replicas: &[StatusReply]) -> Vec<State> {
         check(replicas.iter().map(|replica| ("mail", replica))).iter().map(|check| check.state).collect()
+    }
+
+    #[test]
+    fn a_full_pool_is_named_once_for_its_service() {
+        let full = || StatusReply { full_pool: Some("3 for restock".to_owned()), ..replica(1, 1) };
+        assert_eq!(states(&[replica(1, 1), full(), full()]), [State::Ok, State::Warning]);
     }
 
     #[test]

@@ -88,6 +88,8 @@ pub(super) enum Finding {
     LibraryOutdated,
     /// A database server would run out of connections, or nearly, if the pools were full.
     ConnectionsScarce,
+    /// The pool on which a replica's handlers run has been full for five seconds, so work waits.
+    PoolFull,
     /// The replicas' subscribers cannot be listed.
     SubscribersUnknown,
     /// A replica has a subscriber that its consumer does not declare.

@@ -3,6 +3,7 @@
 //! The inbox decides, not the reply: a delivery is settled if and only if its claim is found committed. The exception is
 //! a claim that was [committed alone](lone_claim).
 
+mod events_in_reply;
 pub(super) mod list;
 mod lone_claim;
 pub(super) mod lookup;
@@ -19,7 +20,7 @@ use super::dead_letter::Letter;
 use super::{SqlInbox, attempts, calls};
 use crate::base::{failpoints, metrics};
 use crate::delivery::registry::{Prepared, RemoteClaim, Sending};
-use crate::delivery::remote::ProgramCommits;
+use crate::delivery::remote::{EventsInReply, ProgramCommits};
 use crate::delivery::{Ended, Execution, Inbox, Outage, Verdict};
 use crate::handler::failure::{Failure, Postponed};
 use crate::handler::remote::ClosedConnection;
@@ -112,6 +113,9 @@ async fn conclude(
     let Execution { name, ref incoming, attempt, letter } = *execution;
     Ok(match (after.state, posted) {
         (State::Conflicting, _) => Ended::Settled(Verdict::Duplicate),
+        (State::Settled | State::ClaimedAlone, Err(failure)) if failure.error().is::<EventsInReply>() => {
+            events_in_reply::keep(inbox, execution, &failure.to_string()).await?
+        }
         (State::ClaimedAlone, Err(failure)) => lone_claim::keep(inbox, execution, &failure.to_string()).await?,
         (State::ClaimedAlone, Ok(_)) => lone_claim::confirm(inbox, execution).await?,
         (State::Settled, posted) => {

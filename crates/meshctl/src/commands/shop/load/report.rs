@@ -20,7 +20,7 @@ const NAMED: usize = 20;
 pub(super) struct Report {
     /// Orders that were placed.
     sent: usize,
-    /// Requests that were refused or not answered.
+    /// Requests that were refused or not answered, for orders and for cancellations.
     refused: usize,
     /// The errors of the first refused requests.
     refusals: Vec<String>,

@@ -43,6 +43,12 @@ struct Done {
     refused: Mutex<Vec<String>>,
 }
 
+impl Done {
+    fn refuse(&self, error: &anyhow::Error) {
+        self.refused.lock().unwrap_or_else(PoisonError::into_inner).push(format!("{error:#}"));
+    }
+}
+
 impl Sending {
     /// Starts sending in a background task.
     pub(super) fn begin(shop: Shop, goods: Goods, mix: Mix, pace: Pace) -> Self {
@@ -92,10 +98,9 @@ async fn send_all(shop: Shop, goods: Goods, mix: Mix, pace: Pace, done: Arc<Done
         let Ok(permit) = Arc::clone(&permits).acquire_owned().await else { break };
         let (shop, goods, done) = (shop.clone(), Arc::clone(&goods), Arc::clone(&done));
         tokio::spawn(async move {
-            let placed = place(&shop, &goods, number, kind).await;
-            match placed {
+            match place(&shop, &goods, number, kind, &done).await {
                 Ok(sent) => done.sent.lock().unwrap_or_else(PoisonError::into_inner).push(sent),
-                Err(error) => done.refused.lock().unwrap_or_else(PoisonError::into_inner).push(format!("{error:#}")),
+                Err(error) => done.refuse(&error.context("an order")),
             }
             drop(permit);
         });
@@ -105,7 +110,7 @@ async fn send_all(shop: Shop, goods: Goods, mix: Mix, pace: Pace, done: Arc<Done
     let _ = permits.acquire_many(all).await;
 }
 
-async fn place(shop: &Shop, goods: &Goods, number: u64, kind: Kind) -> anyhow::Result<Sent> {
+async fn place(shop: &Shop, goods: &Goods, number: u64, kind: Kind, done: &Done) -> anyhow::Result<Sent> {
     let order = shop.place(&goods.order(number, kind), &clock::draw_id().to_string()).await?;
     let order_id = order.order_id;
     if kind != Kind::Cancelled {
@@ -113,10 +118,12 @@ async fn place(shop: &Shop, goods: &Goods, number: u64, kind: Kind) -> anyhow::R
     }
     match shop.cancel(order_id, &clock::draw_id().to_string()).await {
         Ok(()) => Ok(Sent { order_id, meant: Kind::Cancelled }),
-        // The order may have been confirmed first, in which case it cannot be cancelled.
-        Err(error) => match shop.order(order_id).await {
-            Ok(order) if order.status == "confirmed" => Ok(Sent { order_id, meant: Kind::Confirmed }),
-            _ => Err(error),
-        },
+        // The order stands either way. If it was confirmed first, the refusal is right.
+        Err(error) => {
+            if !shop.order(order_id).await.is_ok_and(|order| order.status == "confirmed") {
+                done.refuse(&error.context("the cancellation of an order that is placed"));
+            }
+            Ok(Sent { order_id, meant: Kind::Confirmed })
+        }
     }
 }
