@@ -199,7 +199,7 @@ config:
   otlpEndpoint: ""
   # -- Maximum events that a pod handles concurrently. -> MESH_CONCURRENCY
   concurrency: null
-  # -- Maximum database connections per pod; the runtime opens five more. -> MESH_DATABASE_CONNECTIONS_MAX
+  # -- Maximum database connections per pod; the runtime opens up to five more. -> MESH_DATABASE_CONNECTIONS_MAX
   databaseConnectionsMax: null
   # -- Seconds that an event of an unknown newer version is deferred before it is parked. -> MESH_NEWER_VERSION_WAIT_SECONDS
   newerVersionWaitSeconds: null

@@ -8,7 +8,7 @@ fn yaml(path: &str) -> Value {
     serde_saphyr::from_str(&read(path).unwrap()).unwrap()
 }
 
-/// Uses the formula of `docs/operate.md`, with one extra pod per Deployment during a rollout.
+/// Follows `docs/operate.md`, with one extra pod per Deployment during a rollout.
 #[test]
 fn max_connections_covers_the_service_at_full_scale() {
     const PER_PROCESS: u64 = 21;

@@ -174,6 +174,24 @@ def test_a_busy_pool_is_no_outage(start_reused_bed: StartBed) -> None:
             assert program.deliver("ink") == 429
 
 
+def test_the_wait_for_a_connection_is_not_the_handlers_time_and_has_a_limit(start_bed: StartBed) -> None:
+    def wait_in_vain_and_then_in_time(program: Program) -> list[Any]:
+        with ThreadPoolExecutor(2) as threads, psycopg.connect(program.bed.url) as holder:
+            holder.execute("select pg_advisory_xact_lock(1)")
+            threads.submit(program.deliver, "blocker")
+            until(program.is_waiting)
+            found = [program.health().headers["mesh-pool"], program.deliver("in vain", timeout_ms=2000)]
+            waiting = threads.submit(program.deliver, "in time", timeout_ms=2000)
+            time.sleep(2.5)
+            holder.commit()
+            return [*found, waiting.result(120), program.runs]
+
+    with ThreadPoolExecutor(len(ADAPTERS)) as threads, ExitStack() as stack:
+        programs = [Program(adapter, start_bed, stack) for adapter in ADAPTERS]
+        found = list(threads.map(wait_in_vain_and_then_in_time, programs))
+    assert found == [["1/1", 429, 200, ["blocker", "in time"]]] * len(ADAPTERS)
+
+
 def test_a_service_that_needs_no_database_is_healthy_without_one() -> None:
     mesh = Service("shop", Psycopg())
 

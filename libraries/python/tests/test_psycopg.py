@@ -44,6 +44,8 @@ def test_values_stay_exact_and_a_failed_apply_is_no_lost_commit(start_bed: Start
         db.execute(DYING)
     assert "does not answer" in post(mesh, "/orders", {"name": "apply"}, bed).text
     assert "may have been done" in post(mesh, "/orders", {"name": "commit"}, bed).text
+    keyed = post(mesh, "/orders", {"name": "commit"}, bed, headers={"idempotency-key": "lost"})
+    assert (keyed.status, keyed.json["type"]) == (503, "urn:mesh:problem:outcome-unknown")
     for replayed in (None, "true"):
         answer = post(mesh, "/orders", {"name": "fine"}, bed, headers={"idempotency-key": "a"})
         assert (answer.json, answer.headers.get("idempotency-replayed")) == ({"text": TEXT}, replayed)

@@ -313,6 +313,27 @@ await each("a handler that outlives its timeout gives back its connection and it
   await release();
 });
 
+await each("the wait for a connection is not the handler's time, and the sidecar learns of the pool", async (bench) => {
+  const { name, mesh, statement, deliver, deliverTo } = bench;
+  const release = await hold(`${name} pool`);
+  const holding: Promise<unknown>[] = [];
+  for (let count = 0; count < 4; count++) {
+    await new Promise<void>((entered) => {
+      const block: Handler = ({ db }) => {
+        entered();
+        return statement(db, lock(`${name} pool`));
+      };
+      holding.push(deliver(block));
+    });
+  }
+  assert.equal((await send(mesh, "POST /mesh/health/program", {})).headers["mesh-pool"], "4/4");
+  const waiting = deliverTo("hurry", () => undefined);
+  await sleep(2500);
+  await release();
+  assert.equal((await waiting).status, 200);
+  await Promise.all(holding);
+});
+
 await each("silent connections are replaced, and their locks released", async (bench) => {
   const { name, way, write, statement, own, deliver, committed } = bench;
   // This opens every connection of the pool.

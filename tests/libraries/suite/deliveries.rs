@@ -54,6 +54,24 @@ impl Pause {
     }
 }
 
+/// Of the probe's 16 connections, two are left to requests and two to other subscribers.
+pub(crate) async fn slow_keys_leave_connections_and_doctor_names_them(probe: &Probe, replica: &Replica) {
+    let keys = Vec::from_iter((0..20).map(|number| format!("slow-{number}@write")));
+    let pause = Pause::begin(probe).await;
+    for key in &keys {
+        replica.expect(202, "/work", &[], work(key, "ok")).await;
+    }
+    probe.until(PAUSED, 12).await;
+    super::orders::begin(probe, replica, "beside-slow").await;
+    probe.project.until_printed("doctor", "12 for do-work").await;
+    assert!(replica.sidecar.log_tail(50).contains("the pool is full"));
+    assert_eq!(probe.value(PAUSED).await, "12");
+    pause.end().await;
+    for key in &keys {
+        probe.until_stored(key, DONE_ONCE).await;
+    }
+}
+
 fn first_delivery(replica: &Replica) -> Posted {
     replica.tap.answered("/mesh/subscribers/do-work", r#""subject":"first""#).remove(0).0
 }

@@ -39,6 +39,7 @@ async fn survives_every_outage(adapter: Adapter) {
     let (probe, replica) = suite::outages::started_without_a_database(adapter).await;
     the_handlers_of_a_batch_are_kept_apart(&probe, &replica).await;
     bursts::a_handler_without_a_batch_has_its_own_transaction(&probe, &replica, "opted-out").await;
+    suite::deliveries::slow_keys_leave_connections_and_doctor_names_them(&probe, &replica).await;
     suite::outages::short_ones_use_no_attempt(&probe, &replica).await;
     outages::a_standby_is_waited_for(&probe, &replica).await;
     outages::long_ones_fail_no_attempt(&probe, &replica).await;

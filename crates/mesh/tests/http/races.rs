@@ -127,6 +127,17 @@ async fn an_ambiguous_commit_without_a_key_is_reported_as_unknown() {
 }
 
 #[tokio::test]
+async fn a_commit_that_stays_ambiguous_is_reported_as_unknown_in_spite_of_a_key() {
+    let shop = Shop::open().await;
+    // A terminated session may still hold the key, which gives 409.
+    let answer = wait::until("an answer of the last run", PATIENCE, || async {
+        let (status, problem) = problem(shop.add("/tallies/cursed", "k-1")).await;
+        if status == StatusCode::CONFLICT { Err(status) } else { Ok(problem) }
+    });
+    assert_eq!(answer.await.unwrap()["type"], "urn:mesh:problem:outcome-unknown");
+}
+
+#[tokio::test]
 async fn a_database_outage_returns_503_with_retry_after() {
     let shop = Shop::open().await;
     shop.bed.pool().close().await;

@@ -33,7 +33,7 @@ const TABLES: &str = "
     create sequence doom;
     create function strike() returns trigger language plpgsql as $$
     begin
-        if new.name like 'doomed%' and nextval('doom') = 1 then perform pg_terminate_backend(pg_backend_pid()); end if;
+        if new.name = 'cursed' or new.name like 'doomed%' and nextval('doom') = 1 then perform pg_terminate_backend(pg_backend_pid()); end if;
         return null;
     end $$;
     -- Deferred, so that it strikes during COMMIT.
