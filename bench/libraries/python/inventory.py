@@ -8,7 +8,7 @@ from lean import HAS_STEPS, statement
 
 RESERVE = statement("reserve")
 
-mesh = Service("inventory", Psycopg(), events=ev, batch=256)
+mesh = Service("inventory", Psycopg(), events=ev)
 
 
 def reserve(tx: Tx[ev.StockReserved], order: ev.OrderPaid) -> None:

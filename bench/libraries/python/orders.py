@@ -12,7 +12,7 @@ from lean import HAS_BATCH, HAS_STEPS, statement
 
 PLACE, CONFIRM = statement("place"), statement("confirm")
 
-mesh = Service("orders", Psycopg(), events=ev, batch=256)
+mesh = Service("orders", Psycopg(), events=ev)
 
 
 class Line(BaseModel):

@@ -8,7 +8,7 @@ from lean import HAS_STEPS, statement
 
 CHARGE = statement("charge")
 
-mesh = Service("payments", Psycopg(), events=ev, batch=256)
+mesh = Service("payments", Psycopg(), events=ev)
 
 
 def charge(tx: Tx[ev.OrderPaid], order: ev.OrderPlaced) -> None:

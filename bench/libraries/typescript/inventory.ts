@@ -9,7 +9,7 @@ import { HAS_STEPS, statement } from "./lean.ts";
 
 const RESERVE = statement("reserve");
 
-const mesh = service("inventory", { db: postgres, batch: 256 });
+const mesh = service("inventory", { db: postgres });
 
 if (HAS_STEPS) {
   mesh

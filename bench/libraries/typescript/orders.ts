@@ -12,7 +12,7 @@ const [PLACE, CONFIRM] = [statement("place"), statement("confirm")];
 const Line = z.object({ sku: z.string(), quantity: z.int(), unit_price: z.int() });
 const NewOrder = z.object({ customer_id: z.guid(), currency: z.string(), lines: z.tuple([Line]) });
 
-const mesh = service("orders", { db: postgres, batch: 256 });
+const mesh = service("orders", { db: postgres });
 
 const placing = { publishes: [OrderPlaced], batch: 128 };
 mesh.operation("POST /orders", NewOrder, placing, async (tx, { customer_id, currency, lines }) => {

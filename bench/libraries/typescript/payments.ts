@@ -9,7 +9,7 @@ import { HAS_STEPS, statement } from "./lean.ts";
 
 const CHARGE = statement("charge");
 
-const mesh = service("payments", { db: postgres, batch: 256 });
+const mesh = service("payments", { db: postgres });
 
 if (HAS_STEPS) {
   mesh

@@ -39,6 +39,9 @@ pub(crate) fn verdict(
     if status.is_client_error() && !TRANSIENT.contains(&status.as_u16()) {
         return Err(Failure::Reject(error));
     }
+    if status == StatusCode::TOO_MANY_REQUESTS && headers.contains_key("mesh-conflict") {
+        return Err(Failure::lost_conflict(error));
+    }
     // A bare 503 uses an attempt: a proxy answers so for a program that this event has crashed.
     let is_busy = status == StatusCode::TOO_MANY_REQUESTS;
     Err(match retry_after(headers, now).or(is_busy.then_some(BUSY_DELAY)) {

@@ -11,7 +11,7 @@ import events as ev
 
 MOST_SEATS_WITHOUT_APPROVAL = 6
 
-mesh = Service("orders", Psycopg(), events=ev, schema="services/orders.sql", batch=256)
+mesh = Service("orders", Psycopg(), events=ev, schema="services/orders.sql")
 
 
 @mesh.operation("POST /orders", only_publishes=True)

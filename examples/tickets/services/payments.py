@@ -8,7 +8,7 @@ from sagamesh.psycopg import Psycopg, Tx
 
 import events as ev
 
-mesh = Service("payments", Psycopg(), events=ev, schema="services/payments.sql", batch=256)
+mesh = Service("payments", Psycopg(), events=ev, schema="services/payments.sql")
 
 
 @mesh.subscriber()

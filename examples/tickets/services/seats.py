@@ -5,7 +5,7 @@ from sagamesh.psycopg import Psycopg, Tx
 
 import events as ev
 
-mesh = Service("seats", Psycopg(), events=ev, schema="services/seats.sql", batch=256)
+mesh = Service("seats", Psycopg(), events=ev, schema="services/seats.sql")
 
 
 @mesh.subscriber()

@@ -12,10 +12,7 @@ export type Query = (text: string) => Promise<Record<string, unknown>[]>;
 
 /** An adapter for a driver or an ORM. `Db` is its transaction, which handlers get as `tx.db`. */
 export interface Database<Db> {
-  /**
-   * Begins as READ COMMITTED, and commits unless `work` rejects. `timeoutMs` is the handler's, for a limit of the
-   * ORM's.
-   */
+  /** Begins, and commits unless `work` rejects. `timeoutMs` is the handler's, for a limit of the ORM's. */
   transaction<Result>(work: (db: Db) => Promise<Result>, timeoutMs: number): Promise<Result>;
   /** Runs one statement, whose parameters are `$1` and so on, and returns its rows. */
   query(db: Db, text: string, values: string[]): Promise<Record<string, unknown>[]>;

@@ -55,6 +55,11 @@ export function isUnavailable(code: string): boolean {
   return /^(53(?!400)|57P|25P0[34]|25006)/.test(code);
 }
 
+/** A serialization failure or a deadlock. The other transaction has won, and a run from a fresh read can succeed. */
+export function isConflict(code: string): boolean {
+  return code === "40001" || code === "40P01";
+}
+
 /** The database is unavailable, which is no fault of the delivery. */
 export class Outage extends RetryAfter {
   constructor(cause: unknown) {

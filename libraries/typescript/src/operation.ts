@@ -9,7 +9,7 @@ import { call, Rollback, TIMEOUT_MS, transact, transactInTime, type Database, ty
 import type { Duration } from "./duration.ts";
 import type { Context, Effect, Emitter } from "./effects.ts";
 import type { AnyEvent } from "./event.ts";
-import { LostCommit, serverError } from "./failure.ts";
+import { isConflict, LostCommit, serverError } from "./failure.ts";
 import { recordingRows } from "./found-rows.ts";
 import type { Hint } from "./hint.ts";
 import { toReply, type ReplyData } from "./reply.ts";
@@ -80,8 +80,8 @@ export interface OperationOptions<Db, Declared extends AnyEvent, Path> extends P
    * batch is rolled back and each request runs alone, so a handler may run once more: keep outside effects out of it.
    * For a second after a batch of 24 or more, a request waits up to 15 ms for others.
    *
-   * Requests run alone if their handlers are slow or fail often, or if their body exceeds 16 KiB. They also do if you
-   * have hooked into transactions or the pool: see `SubscriberOptions.batch`.
+   * Requests run alone if their handlers are slow or fail often, or if their body exceeds 16 KiB. They also do if a
+   * statement or the schema is not plain, or if you have hooked into transactions: see `SubscriberOptions.batch`.
    */
   batch?: number;
 }
@@ -148,7 +148,7 @@ const PAUSE_MS = 20;
 export function lostRace(error: unknown): "unique key" | "serialization" | undefined {
   const code = serverError(error)?.code ?? "";
   if (code === "23505") return "unique key";
-  return ["40001", "40P01", "55P03"].includes(code) ? "serialization" : undefined;
+  return isConflict(code) || code === "55P03" ? "serialization" : undefined;
 }
 
 /** Runs the handler of a claimed request. `stored` is the reply for a repeated one. */

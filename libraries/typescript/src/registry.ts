@@ -47,12 +47,12 @@ export interface ServiceOptions<Db> {
   schema?: URL | string;
   /**
    * Lets up to this many deliveries share a transaction, which is faster under load. It is the default of
-   * `SubscriberOptions.batch` for each subscriber and saga step, and `batch: 1` opts one of them out. The default is 1,
-   * and the maximum 256. Requests share a transaction only if their operation sets `OperationOptions.batch`.
+   * `SubscriberOptions.batch` for each subscriber and saga step, and `batch: 1` opts one of them out. The default and
+   * the maximum are 256. Requests share a transaction only if their operation sets `OperationOptions.batch`.
    */
   batch?: number;
   /**
-   * Reports a failed handler or request, and why a part cannot use its `batch`; by default on the standard error. It gets
+   * Reports a failed handler or request, and why a part runs alone; by default on the standard error. It gets
    * a copy of the error, without secrets and without the values of the event or the request.
    */
   log?: (message: string, error: unknown) => void;
@@ -139,8 +139,8 @@ export class Registry<Db> {
   }
 
   /** Checks a part's option `batch`, and gives it or else the service's. */
-  batchOf(what: string, { batch = this.options.batch }: { batch?: number }): number | undefined {
-    if (batch === undefined || (Number.isInteger(batch) && batch >= 1 && batch <= BATCH_MAX)) return batch;
+  batchOf(what: string, { batch = this.options.batch ?? BATCH_MAX }: { batch?: number }): number {
+    if (Number.isInteger(batch) && batch >= 1 && batch <= BATCH_MAX) return batch;
     throw new RangeError(`${what}: \`batch\` must be an integer from 1 to ${BATCH_MAX}`);
   }
 

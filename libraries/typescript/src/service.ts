@@ -37,12 +37,13 @@ export class Service<Db> {
   }
 
   /**
-   * Handles an event in a transaction at READ COMMITTED. Your writes through `tx.db` and your events are committed
-   * once, however often the event is delivered.
+   * Handles an event in a transaction. Your writes through `tx.db` and your events are committed once, however often
+   * the event is delivered. It has the isolation level that your database, role, pool or ORM sets.
    *
    * - If the handler returns, the delivery is done.
    * - If it throws `Reject`, or a body does not fit its type, the event becomes a dead letter.
    * - If it throws `RetryAfter`, or the database is unavailable, the delivery waits and uses no attempt.
+   * - After a serialization failure or a deadlock it runs again, which uses no attempt either.
    * - If it throws anything else, the delivery is retried, and becomes a dead letter after `attempts`.
    * - If it catches a database error and returns, the delivery is retried too, because PostgreSQL can commit nothing
    *   after an error. Use a savepoint to go on: see `Tx.db`.

@@ -100,5 +100,5 @@ export function deliverStep<Db>(database: Database<Db>, step: Step, events: Post
   const handle = (claim: Claim<Db>, index: number, locked: Locked | undefined) =>
     consumeStep(claim, step, events[index] as Posted, locked as Locked);
   if (events.length === 1) return deliverAlone(database, TIMEOUT_MS, events[0]?.delivery, handle, { isStep: true });
-  return deliverTogether(database, TIMEOUT_MS, events, { part: step, handle });
+  return deliverTogether(database, TIMEOUT_MS, events, handle);
 }

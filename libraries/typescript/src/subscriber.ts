@@ -86,26 +86,19 @@ export interface GiveUpOptions<Transaction, Body> {
 export interface SubscriberOptions<Db, Declared extends AnyEvent = never> extends CallOptions<Declared> {
   /**
    * Lets up to this many deliveries of different keys share a transaction, which is faster under load. The default is
-   * the service's `batch`, and the maximum 256.
+   * the service's `batch`, and the maximum 256. With 1, each delivery has its own transaction.
    *
-   * Your handler stays the same. It runs for one event after the other, and starts each time as in a transaction of its
-   * own. The batch is rolled back if a handler fails, runs for a second, or may have waited 100 ms for a lock. Each event
-   * is then delivered alone, and the batch has used no attempt. "Share transactions under load" in the guide to
-   * services lists what still differs, such as `now()`.
+   * Your handler stays the same, and runs for one event after the other. The batch is rolled back if a handler fails,
+   * runs for a second, or waits 100 ms for a lock. Each event is then delivered alone, and the batch has used no attempt.
+   * "Share transactions under load" in the guide to tuning lists what still differs, such as `now()`.
    *
-   * Deliveries always run alone where your code could notice a batch. The service's log says why, once:
+   * A subscriber runs alone for good if its code could notice a batch. The service's log and `meshctl subscribers list`
+   * then say why:
    *
+   * - One of its statements or the schema is not plain, as that guide defines it.
    * - You have written the adapter's `transaction`, or replaced that of the ORM or the pool's `connect`.
    * - A listener of the pool's `acquire` or `release` has a parameter, and so may act on the connection.
    * - Middleware puts an object into an `AsyncLocalStorage`. Mount `{ only: "sidecar" }` before it.
-   *
-   * After a handler that may have changed its session, the library restores the settings that the connection had before
-   * the first one, and those outlast the transaction. PostgreSQL does not list custom settings such as `app.region`, so
-   * the library restores only those that a policy, function, default or view reads. Set any other in the connection's
-   * `options`, or with `alter role`.
-   *
-   * Batches are fastest if their handlers only read and write rows, and the schema has no function or deferrable
-   * constraint of yours, because nothing has to be restored then.
    */
   batch?: number;
   /** Give the same name to all subscribers that write the same tables, so that they are rebuilt together. */
@@ -199,18 +192,18 @@ export function deliverAlone<Db>(
   });
 }
 
-/** Runs a list of deliveries in one transaction. The answer leaves out those for which there was no time or room. */
+/** Runs a list of deliveries in one transaction. The answer leaves out those for which there was no time. */
 export function deliverTogether<Db>(
   database: Database<Db>,
   timeoutMs: number,
   events: Posted[],
-  { part, handle }: Pick<Batch<Db>, "part" | "handle">,
+  handle: Batch<Db>["handle"],
 ): Promise<unknown> {
   const refusal = hookRefusal(database);
   if (refusal) throw refusal;
   const claim = ["claim_all", JSON.stringify(events.map(({ delivery }) => delivery))] as const;
   return transactInTime(database, timeoutMs, async (db) => {
-    const members = await runBatch({ database, db }, { part, claim, handle });
+    const members = await runBatch({ database, db }, { claim, handle });
     const answer = timesOf(members.map((member) => member?.ms ?? 0));
     return members.some(Boolean) ? answer : new Rollback(answer);
   });
@@ -240,7 +233,7 @@ export function deliver<Db>(database: Database<Db>, subscriber: Subscriber<Db>, 
     effects: await consume(claim, subscriber, events[index] as Posted, subscriber.handle),
   });
   if (events.length === 1) return deliverAlone(database, timeoutMs, events[0]?.delivery, handle);
-  return deliverTogether(database, timeoutMs, events, { part: subscriber, handle });
+  return deliverTogether(database, timeoutMs, events, handle);
 }
 
 /** Runs the reset hooks of a read model's subscribers. */

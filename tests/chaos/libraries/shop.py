@@ -55,9 +55,9 @@ class Refunded(Order, service="payments", end=True):
     """The customer has the money back."""
 
 
-orders = Service("orders", Psycopg(), batch=256)
-payments = Service("payments", Psycopg(), batch=256)
-inventory = Service("inventory", Psycopg(), batch=256)
+orders = Service("orders", Psycopg())
+payments = Service("payments", Psycopg())
+inventory = Service("inventory", Psycopg())
 
 
 def note(tx: Tx[Any], cause: str, order: NewOrder | Order) -> None:

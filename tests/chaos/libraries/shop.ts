@@ -27,9 +27,9 @@ const Sold = event("inventory.sold", Order, { key, description: "The seller has 
 const Refused = event("inventory.refused", Order, { key, description: "The order asks for too many items." });
 const Refunded = event("payments.refunded", Order, { key, description: "The customer has the money back.", end: true });
 
-const orders = service("orders", { db: postgres, batch: 256 });
-const payments = service("payments", { db: postgres, batch: 256 });
-const inventory = service("inventory", { db: postgres, batch: 256 });
+const orders = service("orders", { db: postgres });
+const payments = service("payments", { db: postgres });
+const inventory = service("inventory", { db: postgres });
 
 async function note(db: Pick<ClientBase, "query">, cause: string, order: z.infer<typeof Order>): Promise<void> {
   const insert = "insert into effect (cause, customer, order_id) values ($1, $2, $3)";

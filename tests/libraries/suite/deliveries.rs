@@ -15,8 +15,7 @@ use super::tap::Posted;
 
 /// Stops a transaction at the step that ends its key, during a [`Pause`]. At `commit` and `request` it is inside its commit, which then
 /// succeeds unreported. Each statement commits alone, so that none holds two locks that the running sidecar needs.
-const TRIGGERS: [&str; 6] = [
-    "alter table probe_row add column transaction xid8 not null default pg_current_xact_id()",
+const TRIGGERS: [&str; 5] = [
     "create function pause() returns trigger language plpgsql as $$
      begin
          perform pg_advisory_xact_lock_shared(42);
@@ -33,6 +32,7 @@ const TRIGGERS: [&str; 6] = [
 ];
 pub(crate) const PAUSED: &str = "select count(*) from pg_stat_activity where wait_event = 'advisory'";
 
+/// Lets the checks pause transactions. The schema is then no longer plain.
 pub(crate) async fn prepare(probe: &Probe) {
     for statement in TRIGGERS {
         execute(&probe.pool, statement).await;
@@ -114,61 +114,85 @@ pub(crate) async fn a_dead_letter_shows_the_stack_of_its_handler(probe: &Probe) 
 }
 
 /// Publishes twelve events in one commit, of which the sixth is handled as `how` says. Returns the prefix of their keys, once the sixth
-/// has come in a list and, if it is sound, a batch has committed. Timing decides what the sidecar puts together, and a stall ends
-/// a batch, so that may take several rounds.
-async fn publish_batch(probe: &Probe, replica: &Replica, how: &str) -> String {
+/// has come in a list and, if one `must_commit`, a batch has committed. Timing decides what the sidecar puts together, and a stall
+/// ends a batch, so that may take several rounds.
+async fn publish_batch(probe: &Probe, replica: &Replica, how: &str, must_commit: bool) -> String {
     let round = std::cell::Cell::new(0);
     let batched = wait::until("a batch", PATIENCE, || async {
         let prefix = format!("batch-{how}-{}", round.replace(round.get() + 1));
-        let publish = "select mesh.publish('probe.batch_requested.v1', id, json_build_object('id', id, 'how', how), emitter => 'import')
-                       from (select $1 || '-' || n, case n when 6 then $2 else 'ok' end from generate_series(1, 12) n) _ (id, how)";
-        sqlx::query(publish).bind(&prefix).bind(how).execute(&probe.pool).await.unwrap();
-        let settled = format!(
-            "(select count(distinct key) from probe_row where key like '{prefix}-%')
-             + (select count(*) from mesh.dead_letter where partition_key like '{prefix}-%')"
-        );
-        probe.until(&settled, 12).await;
-        let posted = replica.tap.answered("do-batch", &format!(r#""subject":"{prefix}-6""#));
-        let is_batch =
-            |posted: &Posted| serde_json::from_str::<Vec<Value>>(&posted.body).is_ok_and(|list| list.len() > 1);
-        if !posted.iter().any(|(posted, _)| is_batch(posted)) {
+        publish_twelve(probe, &prefix, how).await;
+        if !has_come_in_list(replica, &format!("{prefix}-6")) {
             return Err("it came alone");
         }
-        let shared = format!("select count(distinct transaction) < 12 from probe_row where key like '{prefix}-%'");
-        if how != "ok" || probe.value(&shared).await == "true" { Ok(prefix) } else { Err("each ran alone") }
+        let shared = format!("select count(distinct xmin::text) < 12 from probe_row where key like '{prefix}-%'");
+        if !must_commit || probe.value(&shared).await == "true" { Ok(prefix) } else { Err("each ran alone") }
     });
     batched.await.unwrap()
 }
 
-/// Makes each handler of a sound batch note the session state that it finds, and then change it.
+/// Returns once all twelve are settled.
+async fn publish_twelve(probe: &Probe, prefix: &str, how: &str) {
+    let publish = "select mesh.publish('probe.batch_requested.v1', id, json_build_object('id', id, 'how', how), emitter => 'import')
+                   from (select $1 || '-' || n, case n when 6 then $2 else 'ok' end from generate_series(1, 12) n) _ (id, how)";
+    sqlx::query(publish).bind(prefix).bind(how).execute(&probe.pool).await.unwrap();
+    let settled = format!(
+        "(select count(distinct key) from probe_row where key like '{prefix}-%')
+         + (select count(*) from mesh.dead_letter where partition_key like '{prefix}-%')"
+    );
+    probe.until(&settled, 12).await;
+}
+
+/// Whether the sidecar has posted a list with a key that begins with `prefix`.
+fn has_come_in_list(replica: &Replica, prefix: &str) -> bool {
+    let is_list = |posted: &Posted| serde_json::from_str::<Vec<Value>>(&posted.body).is_ok_and(|list| list.len() > 1);
+    replica.tap.answered("do-batch", &format!(r#""subject":"{prefix}"#)).iter().any(|(posted, _)| is_list(posted))
+}
+
+/// Makes each handler note the tenant that it finds, and then set its own. The key that ends with `@conflict-6` loses seven
+/// conflicts first, which is more than its attempts and than the sidecar's immediate reruns.
 const LEAVE_STATE: &str = "
+    create sequence conflicts;
     create function leave_state() returns trigger language plpgsql as $$
     begin
-        new.note := concat_ws(' ', 'found', nullif(current_setting('app.' || 'tenant', true), ''), to_regclass('scratch'),
-                              case current_setting('lock_timeout') when '1h' then '1h' end);
-        perform set_config('app.tenant', new.key, true), set_config('lock_timeout', '1h', true);
-        create temporary table if not exists scratch (n int) on commit drop;
+        if new.key like '%@conflict-6' and nextval('conflicts') <= 7 then
+            raise serialization_failure;
+        end if;
+        new.note := concat_ws(' ', 'found', nullif(current_setting('app.tenant', true), ''));
+        perform set_config('app.tenant', new.key, true);
         return new;
     end $$;
     create trigger leave_state before insert on probe_row
-    for each row when (new.kind = 'work' and new.key like 'batch-ok-%') execute function leave_state()";
+    for each row when (new.kind = 'work' and new.key like 'batch-stateful%') execute function leave_state()";
 
-pub(crate) async fn the_handlers_of_a_batch_are_kept_apart(probe: &Probe, replica: &Replica) {
+/// The subscriber `do-batch` runs alone afterwards.
+pub(crate) async fn a_schema_that_is_not_plain_ends_batches(probe: &Probe, replica: &Replica) {
     execute(&probe.pool, LEAVE_STATE).await;
-    a_bad_delivery_does_not_fail_its_batch(probe, replica).await;
-    let found = "select string_agg(distinct note, ', ') from probe_row where key like 'batch-ok-%'";
+    let round = std::cell::Cell::new(0);
+    let refused = wait::until("a list", PATIENCE, || async {
+        publish_twelve(probe, &format!("batch-stateful-{}", round.replace(round.get() + 1)), "ok").await;
+        if has_come_in_list(replica, "batch-stateful") { Ok(()) } else { Err("each came alone") }
+    });
+    refused.await.unwrap();
+    let listed = probe.project.expect(0, "subscribers list probe").await.out;
+    assert!(listed.contains("leave_state"), "{listed}");
+
+    publish_twelve(probe, "batch-stateful@conflict", "ok").await;
+    assert!(!has_come_in_list(replica, "batch-stateful@conflict"));
+    probe.assert_stored("batch-stateful@conflict-6", "work | batch_requested work_done").await;
+    let found = "select string_agg(distinct note, ', ') from probe_row where key like 'batch-stateful%'";
     assert_eq!(probe.value(found).await, "found", "a handler has seen the session of another");
 }
 
-pub(crate) async fn a_bad_delivery_does_not_fail_its_batch(probe: &Probe, replica: &Replica) {
-    let prefix = publish_batch(probe, replica, "ok").await;
+/// `shares` says whether the program's sound batches commit.
+pub(crate) async fn a_bad_delivery_does_not_fail_its_batch(probe: &Probe, replica: &Replica, shares: bool) {
+    let prefix = publish_batch(probe, replica, "ok", shares).await;
     assert_eq!(probe.value(&format!("select count(*) from probe_row where key like '{prefix}-%'")).await, "12");
     let (repeated, _) = replica.tap.answered("do-batch", &format!(r#""subject":"{prefix}-6""#)).remove(0);
     assert!(replica.tap.send(repeated).await.unwrap().status().is_success());
     probe.assert_stored(&format!("{prefix}-6"), "work | batch_requested work_done").await;
 
     for how in ["throw", "swallow"] {
-        let prefix = publish_batch(probe, replica, how).await;
+        let prefix = publish_batch(probe, replica, how, false).await;
         for n in 1..=12 {
             let expected = if n == 6 { "| batch_requested" } else { "work | batch_requested work_done" };
             probe.assert_stored(&format!("{prefix}-{n}"), expected).await;

@@ -41,7 +41,7 @@ pub(crate) async fn until_unable(replica: &Replica, reason: &str) {
     assert_eq!(replica.get_of_sidecar("/livez?of=program").await.unwrap().0, 200);
 }
 
-/// A running probe whose transactions the checks can pause. Its program has started before it could reach its database.
+/// A running probe whose program has started before it could reach its database.
 pub(crate) async fn started_without_a_database(adapter: Adapter) -> (Probe, Replica) {
     let probe = Probe::new(adapter, &[]).await;
     probe.link.refuse().await;
@@ -49,7 +49,6 @@ pub(crate) async fn started_without_a_database(adapter: Adapter) -> (Probe, Repl
     until_unable(&replica, "").await;
     probe.link.heal().await.unwrap();
     replica.until_served("/readyz", 200, "").await;
-    deliveries::prepare(&probe).await;
     (probe, replica)
 }
 

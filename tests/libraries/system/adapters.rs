@@ -2,14 +2,15 @@
 
 use crate::outages;
 use crate::suite::bursts::{self, Burst};
-use crate::suite::deliveries::the_handlers_of_a_batch_are_kept_apart;
-use crate::suite::{self, Adapter, DJANGO, DRIZZLE, PG, PRISMA, PSYCOPG, SQLALCHEMY};
+use crate::suite::{self, Adapter, DJANGO, DRIZZLE, PG, PRISMA, PSYCOPG, SQLALCHEMY, deliveries};
 
 async fn keeps_every_guarantee(adapter: Adapter) {
     let (probe, mut replica) = suite::outages::started_without_a_database(adapter).await;
     // Batches come first: a sidecar that has seen slow deliveries, as the other checks cause, is slow to try one.
-    the_handlers_of_a_batch_are_kept_apart(&probe, &replica).await;
+    deliveries::a_bad_delivery_does_not_fail_its_batch(&probe, &replica, true).await;
     Burst::begin(&probe, &replica).await.finish(&probe, &replica).await;
+    deliveries::a_schema_that_is_not_plain_ends_batches(&probe, &replica).await;
+    deliveries::prepare(&probe).await;
     suite::keeps_every_guarantee(&probe, &mut replica).await;
     suite::outages::short_ones_use_no_attempt(&probe, &replica).await;
 }
@@ -37,9 +38,11 @@ async fn django_keeps_every_guarantee() {
 /// The quick tests have run the other checks on the plain drivers.
 async fn survives_every_outage(adapter: Adapter) {
     let (probe, replica) = suite::outages::started_without_a_database(adapter).await;
-    the_handlers_of_a_batch_are_kept_apart(&probe, &replica).await;
+    deliveries::a_bad_delivery_does_not_fail_its_batch(&probe, &replica, true).await;
     bursts::a_handler_without_a_batch_has_its_own_transaction(&probe, &replica, "opted-out").await;
     suite::deliveries::slow_keys_leave_connections_and_doctor_names_them(&probe, &replica).await;
+    deliveries::a_schema_that_is_not_plain_ends_batches(&probe, &replica).await;
+    deliveries::prepare(&probe).await;
     suite::outages::short_ones_use_no_attempt(&probe, &replica).await;
     outages::a_standby_is_waited_for(&probe, &replica).await;
     outages::long_ones_fail_no_attempt(&probe, &replica).await;

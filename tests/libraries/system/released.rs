@@ -75,7 +75,7 @@ async fn beside_todays_sidecar(language: Language, adapter: Adapter, archive: &P
     let replica = probe.start().await;
 
     deliveries::prepare(&probe).await;
-    deliveries::a_bad_delivery_does_not_fail_its_batch(&probe, &replica).await;
+    deliveries::a_bad_delivery_does_not_fail_its_batch(&probe, &replica, false).await;
     bursts::a_handler_without_a_batch_has_its_own_transaction(&probe, &replica, "released").await;
     requests::the_outcome_has_the_trace_and_the_context_of_its_request(&replica).await;
     requests::one_idempotency_key_has_one_effect(&probe, &replica).await;
@@ -98,11 +98,8 @@ async fn upgrade_library(project: &Project) -> PathBuf {
 }
 
 async fn goes_on_after_a_restart(probe: &Probe, replica: &mut Replica) {
-    let batches = || probe.project.read(SUBSCRIBERS).matches("\nbatch = ").count();
-    let released_batches = batches();
     // `sync` refuses a description that changes a released schema.
     probe.project.expect(0, "sync").await;
-    assert_eq!(batches(), released_batches, "only the subscribers that have asked for batches have them");
     replica.program.kill9().await;
     replica.program = probe.start_program(replica.address()).await;
     bursts::a_handler_without_a_batch_has_its_own_transaction(probe, replica, "upgraded").await;

@@ -12,7 +12,7 @@ use crate::base::clock::jittered;
 use crate::base::panics;
 use crate::base::patience::HandlerTimeout;
 use crate::base::uncounted::Uncounted;
-use crate::handler::failure::Failure;
+use crate::handler::failure::{Failure, Postponed};
 use crate::handler::kind::{Kind, Mode};
 use crate::handler::saga::remote::StateChanged;
 use crate::postgres::errors::{database_error, has_yielded};
@@ -66,7 +66,10 @@ pub(super) async fn execute<I: Inbox>(
             _ => false,
         };
         if !is_retried {
-            return ended;
+            return match ended {
+                Ended::Failed(Failure::Conflict(error)) if error.is::<Postponed>() => Ended::Failed(Failure::Retry(error)),
+                ended => ended,
+            };
         }
         tokio::time::sleep(jittered(CONFLICT_BACKOFF.delay(tries), &*delivery.context.clock)).await;
     }

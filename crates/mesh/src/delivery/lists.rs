@@ -21,7 +21,11 @@ impl<I: Inbox> Delivery<I> {
         incoming: &Arc<Incoming>,
         next: &mut Next,
     ) -> Delivered {
-        let may_join = |_: &_| !subscriber.is_rate_limited() && self.is_plain(subscriber, incoming, *next);
+        let may_join = |_: &_| {
+            !subscriber.is_rate_limited()
+                && !self.context.runs_alone.contains(subscriber.name())
+                && self.is_plain(subscriber, incoming, *next)
+        };
         let Some(gathering) = subscriber.library().and_then(|it| it.gathering.as_ref()).filter(may_join) else {
             return self.deliver(subscriber, incoming, next).await;
         };

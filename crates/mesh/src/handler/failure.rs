@@ -103,6 +103,14 @@ impl Failure {
         Postponed { delay: delay.clamp(DELAY_MIN, DELAY_MAX), why: without_secrets(&format!("{why:#}")) }.into()
     }
 
+    /// A serialization failure or a deadlock in another program's transaction. The delivery is soon posted again, and is parked if
+    /// that keeps happening. It never uses an attempt.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn lost_conflict(why: impl fmt::Display) -> Self {
+        Self::Conflict(Postponed { delay: DELAY_MIN, why: without_secrets(&format!("{why:#}")) }.into())
+    }
+
     /// The delay of a failure that comes from [`Failure::retry_after`].
     #[must_use]
     pub fn requested_delay(&self) -> Option<Duration> {

@@ -21,7 +21,7 @@ use super::{RecoveryError, letters};
 use crate::base::context::ServiceContext;
 use crate::delivery::execution::isolated;
 use crate::delivery::{Delivery, Ended, ErasedSubscriber, Execution, Inbox, Incoming, Next, Prepared, Verdict};
-use crate::handler::failure::Failure;
+use crate::handler::failure::{Failure, Postponed};
 use crate::handler::kind::Kind;
 use crate::handler::remote::library::Program;
 use crate::handler::replayable::{ErasedReplay, Redo};
@@ -380,6 +380,10 @@ fn outcome(ended: Ended) -> Result<Result<Verdict, String>, RecoveryError> {
             if matches!(failure, Failure::Outage(_)) || database_error(failure.error()).is_some_and(is_outage) =>
         {
             return Err(RecoveryError::Outage(failure.to_string()));
+        }
+        // A library's transaction has only lost to another one, which is no reason to hold its key.
+        Ended::Failed(Failure::Conflict(error)) if error.is::<Postponed>() => {
+            return Err(RecoveryError::Outage(error.to_string()));
         }
         Ended::Failed(failure) => match failure.error().downcast_ref::<Diverged>() {
             Some(diverged) => diverged.now.clone(),

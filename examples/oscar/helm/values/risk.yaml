@@ -14,6 +14,7 @@ sidecar:
     protocol = 1
 
     [subscribers.judge-order]
+    batch = 256
     event = "shop.order_placed.v1"
     mode = "claim"
     publishes = ["risk.order_approved.v1", "risk.order_refused.v1"]

@@ -17,12 +17,14 @@ sidecar:
     checkout = ["shop.order_placed.v1"]
 
     [subscribers.accept-order]
+    batch = 256
     event = "risk.order_approved.v1"
     mode = "claim"
     publishes = ["shop.order_accepted.v1"]
     url = "/mesh/subscribers/accept-order"
 
     [subscribers.cancel-order]
+    batch = 256
     event = "risk.order_refused.v1"
     mode = "claim"
     publishes = ["shop.order_cancelled.v1"]

@@ -11,7 +11,6 @@ from typing import Any
 
 from ._database import Database, Db, drive
 from ._hooks import refuse_hooks
-from ._isolation import Isolation
 from ._sentinel import Sentinel
 from ._watch import Watch
 
@@ -22,10 +21,6 @@ class Adapter(Database[Db]):
     @cached_property
     def _sentinel(self) -> Sentinel:
         return Sentinel(self._connect_apart, self._run_apart, is_async=self.is_async)
-
-    @cached_property
-    def _isolation(self) -> Isolation:
-        return Isolation()
 
     @asynccontextmanager
     async def transaction(self) -> AsyncIterator[Db]:

@@ -1,6 +1,7 @@
 """Runs several deliveries or requests in one transaction, each as if the transaction were its own.
 
-A batch never decides a failure. If a handler could tell the difference, the batch fails and its members run alone.
+Only plain statements on a plain schema share one, so a handler leaves nothing behind but its rows. A batch never decides
+a failure: its members then run alone.
 """
 
 import json
@@ -16,22 +17,16 @@ from ._database import Database, call, in_context
 from ._handlers import Batchable
 from ._hooks import MustRunAlone
 from ._patience import limit
-from ._statements import Statements
+from ._screen import Screen
 from ._tx import transaction
 from ._watch import Watch, current_watch
 
 Work = Callable[[Any, UUID, Any], Coroutine[Any, Any, dict[str, Any]]]
 """Runs a handler with its `db`, its seed and a step's locked state. It returns its object for `mesh.apply_batch`."""
 
-# `mesh.begin_batch` sets this `lock_timeout`, so a handler that is quicker cannot have met it.
-_LOCK_TIMEOUT_SECONDS = 0.1
 _MEMBER_SECONDS_MAX = 1
 
 log = logging.getLogger("sagamesh")
-
-
-class BatchFailed(Exception):
-    """This batch must not commit, although none of its handlers has failed."""
 
 
 @dataclass(frozen=True)
@@ -52,46 +47,44 @@ class Batch:
 
     def __init__(self, database: Database[Any], handler: Batchable, members: Sequence[Member]) -> None:
         self._database, self._handler, self._members = database, handler, members
-        self._statements = Statements()
-        self._has_reset = False
-        # The handlers that may have opened a subtransaction, and how many of those the server has allowed so far.
-        self._nesting = 0
-        self._nesting_allowed = 1
+        self._screen = Screen()
         self.handled: list[Handled | None] = []
-        """In order, with `None` for an unclaimed one. Those for which no time or room was left are missing."""
+        """In order, with `None` for an unclaimed one. Those for which no time was left are missing."""
         self.is_committing = False
 
     async def run(self, claim: str, claimed: str, *, timeout_seconds: float | None, within_seconds: float) -> None:
         """Claims with `mesh.<claim>(<claimed>)`. No handler starts after `within_seconds`, or the sidecar's limit."""
-        if self._handler.habits.runs_alone:
-            raise MustRunAlone("an earlier batch has found a hook")
+        if why := self._handler.alone.why:
+            raise MustRunAlone(why)
         try:
             self._database._refuse_hooks()
             async with transaction(self._database, timeout_seconds) as db:
                 await self._run_in(db, claim, claimed, within_seconds)
-        except MustRunAlone as error:
-            self._handler.habits.runs_alone = True
-            log_running_alone(self._handler, str(error))
+        except Exception as error:
+            # A handler or its ORM may have raised another error in place of the refusal.
+            refusal = error if isinstance(error, MustRunAlone) else self._screen.refusal
+            if refusal:
+                keep_alone(self._handler, str(refusal))
             raise
 
     async def _run_in(self, db: Any, claim: str, claimed: str, within_seconds: float) -> None:
-        database, habits = self._database, self._handler.habits
+        database = self._database
         began, watch = time.perf_counter(), current_watch.get()
         assert watch, "only the library's adapters share, and they watch each transaction"
         watch.is_shared = True
-        with database._share(db) as renew:
-            claims = await call(database, db, claim, claimed)
-            if not any(claims):
-                self.handled = [None] * len(claims)
-                return
-            begun = await call(database, db, "begin_batch", json.dumps(habits.wants_survey))
-            deadline = began + (within_seconds if begun["within_ms"] is None else begun["within_ms"] / 1000)
-            with database._observe(db, self._statements):
-                await self._handle_all(db, watch, claims, begun, deadline, renew)
-            habits.has_always_reset &= self._has_reset
-            results = [it.result if it else {"effects": []} for it in self.handled]
-            await call(database, db, "apply_batch", json.dumps(results))
+        claims = await call(database, db, claim, claimed)
+        if not any(claims):
+            self.handled = [None] * len(claims)
+            return
+        begun = await call(database, db, "begin_batch")
+        if begun["not_plain"]:
+            raise MustRunAlone(begun["not_plain"])
+        deadline = began + (within_seconds if begun["within_ms"] is None else begun["within_ms"] / 1000)
+        with database._screen(db, self._screen), database._share(db) as renew:
+            await self._handle_all(db, watch, claims, begun["states"], deadline, renew)
             renew()
+        results = [it.result if it else {"effects": []} for it in self.handled]
+        await call(database, db, "apply_batch", json.dumps(results))
         self.is_committing = True
 
     async def _handle_all(
@@ -99,48 +92,28 @@ class Batch:
         db: Any,
         watch: Watch,
         claims: list[Any],
-        begun: dict[str, Any],
+        states: list[Any] | None,
         deadline: float,
         renew: Callable[[], None],
     ) -> None:
-        for member, claim, state in zip(self._members, claims, begun["states"] or [None] * len(claims), strict=True):
+        for member, claim, state in zip(self._members, claims, states or [None] * len(claims), strict=True):
             if claim is None:
                 self.handled.append(None)
                 continue
-            if any(self.handled) and (time.perf_counter() > deadline or not await self._has_room(db)):
+            if any(self.handled) and time.perf_counter() > deadline:
                 return
             renew()
             began = time.perf_counter()
             with watch.limiting_member(limit(_MEMBER_SECONDS_MAX)):
                 work = self._handle(db, member, UUID(claim["seed"]), state)
                 result = await in_context(_variables_of(member, watch), work)
-                may_have_nested = self._statements.may_have_opened_subtransaction(is_schema_plain=begun["is_plain"])
-                if self._statements.may_have_changed_session(is_schema_plain=begun["is_plain"]):
-                    await self._reset(db, begun["survey"])
-            seconds = time.perf_counter() - began
-            if may_have_nested and seconds >= _LOCK_TIMEOUT_SECONDS:
-                raise BatchFailed("a handler may have caught the batch's lock timeout")
-            self._nesting += may_have_nested
-            self.handled.append(Handled(result, seconds))
-
-    async def _has_room(self, db: Any) -> bool:
-        """PostgreSQL caches 64 subtransactions of a transaction. Any more slow down every session of the server."""
-        if self._nesting >= self._nesting_allowed:
-            self._nesting_allowed += await call(self._database, db, "batch_room", str(self._nesting))
-        return self._nesting < self._nesting_allowed
+            self.handled.append(Handled(result, time.perf_counter() - began))
 
     async def _handle(self, db: Any, member: Member, seed: UUID, state: Any) -> dict[str, Any]:
-        self._statements.clear()
         result = await member.work(db, seed, state)
         await self._database._flush(db)
+        self._screen.end_handler()
         return result
-
-    async def _reset(self, db: Any, survey: Any) -> None:
-        if survey is None:
-            self._handler.habits.has_missed_survey = True
-            raise BatchFailed("a handler may have changed its session, which later batches will restore")
-        self._has_reset = True
-        await call(self._database, db, "reset_session", json.dumps(survey))
 
 
 def _variables_of(member: Member, watch: Watch) -> Context:
@@ -150,14 +123,14 @@ def _variables_of(member: Member, watch: Watch) -> Context:
     return copy
 
 
-def log_running_alone(handler: Batchable, why: str) -> None:
-    """Logs a lasting reason, once for each handler."""
-    if why not in handler.habits.logged_reasons:
-        handler.habits.logged_reasons.add(why)
-        log.warning("%s shares no transactions, despite its `batch`: %s", handler.name, why)
+def keep_alone(handler: Batchable, why: str) -> None:
+    """Ends the batches of `handler` for the life of the process. Only the first reason is kept and logged."""
+    if handler.alone.why is None:
+        handler.alone.why = why
+        log.warning("%s runs alone from now on: %s", handler.name, why)
 
 
 def log_failed_batch(name: str, error: Exception) -> None:
     """A member's own error is logged when it runs alone. Its text may quote values, so only its type appears here."""
-    why = error if isinstance(error, BatchFailed | MustRunAlone) else type(error).__name__
+    why = error if isinstance(error, MustRunAlone) else type(error).__name__
     log.debug("the members of a batch of %s run alone: %s", name, why)

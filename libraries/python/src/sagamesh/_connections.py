@@ -1,4 +1,4 @@
-"""Lends a connection of psycopg to a handler, and follows its savepoints and statements.
+"""Lends a connection of psycopg to a handler, follows its savepoints, and screens its statements in a batch.
 
 All that is done by subclasses of the connection's own class, so that it stays what the application has configured.
 """
@@ -6,25 +6,27 @@ All that is done by subclasses of the connection's own class, so that it stays w
 import sys
 from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager, contextmanager, suppress
+from contextvars import ContextVar
 from functools import cache, lru_cache
 from typing import Any
 
-from psycopg import AsyncConnection, AsyncCursor, Cursor, Error, sql
+from psycopg import AsyncConnection, AsyncCursor, AsyncTransaction, Cursor, Error, Rollback, Transaction, sql
 
 from ._hooks import package_of
 from ._lease import Lease
 from ._savepoints import Savepoints
-from ._statements import Statements
+from ._screen import Screen
 from ._watch import current_watch
 
 _FOLLOWERS = "_sagamesh_savepoints"
-_OBSERVER = "_sagamesh_statements"
+_SCREEN = "_sagamesh_screen"
 # It has an entry for each block of `transaction()` that is open.
 _BLOCKS = "_sagamesh_blocks"
-# It is set from the moment that a cursor has reported its statement until the driver sends that.
-_REPORTED = "_sagamesh_reported"
-# With these generators, the driver begins and ends the savepoint of `transaction()`.
-_OF_SAVEPOINTS = ("_enter_gen", "_exit_gen")
+# The generators of this class only pass on the statements of cursors.
+_OF_PIPELINES = "BasePipeline."
+
+_is_admitted: ContextVar[bool] = ContextVar("is_admitted", default=False)
+"""Whether this task or thread is sending a statement that a screen has admitted."""
 
 
 def text_of(query: Any) -> str:
@@ -49,14 +51,14 @@ def following(db: Any, savepoints: Savepoints) -> Iterator[None]:
 
 
 @contextmanager
-def observing(db: Any, statements: Statements) -> Iterator[None]:
-    """Reports the statements of ordinary cursors by their text, and whatever else uses the connection as unknown."""
+def screening(db: Any, screen: Screen) -> Iterator[None]:
+    """Shows the statements of ordinary cursors to `screen`, and refuses any other use of the connection."""
     prepare(db)
-    vars(db)[_OBSERVER], statements.is_observed = statements, True
+    vars(db)[_SCREEN] = screen
     try:
         yield
     finally:
-        del vars(db)[_OBSERVER]
+        del vars(db)[_SCREEN]
 
 
 def prepare(db: Any) -> list[Savepoints]:
@@ -142,23 +144,28 @@ def _reporting(base: Any) -> Any:
 
     @contextmanager
     def transaction(db: Any, *arguments: Any, **named: Any) -> Iterator[Any]:
+        if screen := vars(db).get(_SCREEN):
+            with _unsent_savepoint(db, screen, Transaction(db, *arguments, **named)) as unsent:
+                yield unsent
+            return
         with _counted(db), base.transaction(db, *arguments, **named) as block, _savepoint(db, block):
             yield block
 
     @asynccontextmanager
     async def transaction_async(db: Any, *arguments: Any, **named: Any) -> AsyncIterator[Any]:
+        if screen := vars(db).get(_SCREEN):
+            with _unsent_savepoint(db, screen, AsyncTransaction(db, *arguments, **named)) as unsent:
+                yield unsent
+            return
         with _counted(db):
             async with base.transaction(db, *arguments, **named) as block:
                 with _savepoint(db, block):
                     yield block
 
     def wait(db: Any, generator: Any, *arguments: Any, **named: Any) -> Any:
-        statements, is_reported = vars(db).get(_OBSERVER), vars(db).pop(_REPORTED, False)
-        if statements and not is_reported:
-            if getattr(generator, "__name__", None) in _OF_SAVEPOINTS:
-                statements.note("savepoint")
-            else:
-                statements.note_unknown()
+        screen = vars(db).get(_SCREEN)
+        if screen and not _is_admitted.get() and not getattr(generator, "__qualname__", "").startswith(_OF_PIPELINES):
+            screen.refuse("it uses COPY, a stream, or a cursor that is on the server or of its own")
         return base.wait(db, generator, *arguments, **named)
 
     members = {"cursor": cursor, "wait": wait, "pgconn": property(_pgconn)}
@@ -169,8 +176,8 @@ def _reporting(base: Any) -> Any:
 def _pgconn(db: Any) -> Any:
     """libpq's connection. Only the caller's module shows whether an application takes it, to go around the driver."""
     state = vars(db)
-    if _OBSERVER in state and sys._getframe(1).f_globals.get("__package__") not in ("psycopg", __package__):
-        state[_OBSERVER].note_unknown()
+    if _SCREEN in state and sys._getframe(1).f_globals.get("__package__") not in ("psycopg", __package__):
+        state[_SCREEN].refuse("it takes the connection of libpq")
     try:
         return state["pgconn"]
     except KeyError:
@@ -180,43 +187,66 @@ def _pgconn(db: Any) -> Any:
 # OpenTelemetry makes a class of cursors for each connection, so this cache needs a limit.
 @lru_cache(256)
 def _reporting_cursor(base: Any) -> Any:
-    # Another `execute`, such as that of a cursor on the server, does not send the text that it is given.
-    # OpenTelemetry's only adds a comment.
-    owners = (it for it in base.__mro__ if "execute" in vars(it) and package_of(it) != "opentelemetry")
-    is_ordinary = next(owners, None) in (Cursor, AsyncCursor)
+    def reporting(name: str) -> Any:
+        method = getattr(base, name)
+        # Another method, such as that of a cursor on the server, does not send the text that it is given.
+        # OpenTelemetry's only adds a comment.
+        owners = (it for it in base.__mro__ if name in vars(it) and package_of(it) != "opentelemetry")
+        is_ordinary = next(owners, None) in (Cursor, AsyncCursor)
 
-    def execute(cursor: Any, query: Any, *arguments: Any, **named: Any) -> Any:
-        with _Statement(cursor.connection, query, is_ordinary):
-            return base.execute(cursor, query, *arguments, **named)
+        def send(cursor: Any, query: Any, *arguments: Any, **named: Any) -> Any:
+            with _Statement(cursor.connection, query, is_ordinary) as is_sent:
+                return method(cursor, query, *arguments, **named) if is_sent else cursor
 
-    async def execute_async(cursor: Any, query: Any, *arguments: Any, **named: Any) -> Any:
-        with _Statement(cursor.connection, query, is_ordinary):
-            return await base.execute(cursor, query, *arguments, **named)
+        async def send_async(cursor: Any, query: Any, *arguments: Any, **named: Any) -> Any:
+            with _Statement(cursor.connection, query, is_ordinary) as is_sent:
+                return await method(cursor, query, *arguments, **named) if is_sent else cursor
 
-    members = {"execute": execute_async if issubclass(base, AsyncCursor) else execute}
+        return send_async if issubclass(base, AsyncCursor) else send
+
+    members = {name: reporting(name) for name in ("execute", "executemany")}
     return type(base.__name__, (base,), {**members, "__slots__": (), "__module__": base.__module__})
 
 
 class _Statement:
-    """The block in which a cursor sends `query`."""
+    """The block in which a cursor sends `query`. Its value says whether the cursor is to send it."""
 
     def __init__(self, db: Any, query: Any, is_ordinary: bool) -> None:
-        self._followers, self._state = list(getattr(db, _FOLLOWERS)), vars(db)
-        self._observer = self._state.get(_OBSERVER) if is_ordinary else None
-        self._text = text_of(query) if self._followers or self._observer else ""
+        self._followers = list(getattr(db, _FOLLOWERS))
+        self._screen: Screen | None = vars(db).get(_SCREEN) if is_ordinary else None
+        self._text = text_of(query) if self._followers or self._screen else ""
 
-    def __enter__(self) -> None:
+    def __enter__(self) -> bool:
+        is_sent = self._screen is None or self._screen.admits(self._text)
         for it in self._followers:
             it.sending(self._text)
-        if self._observer:
-            self._observer.note(self._text)
-            self._state[_REPORTED] = True
+        if self._screen:
+            self._token = _is_admitted.set(True)
+        return is_sent
 
     def __exit__(self, failure: type[BaseException] | None, *_: object) -> None:
-        self._state.pop(_REPORTED, None)
+        if self._screen:
+            _is_admitted.reset(self._token)
         if failure is None:
             for it in self._followers:
                 it.succeeded(self._text)
+
+
+@contextmanager
+def _unsent_savepoint(db: Any, screen: Screen, block: Any) -> Iterator[Any]:
+    """Takes the place of `transaction()` in a batch. The driver never enters `block`."""
+    name = str(id(block))
+    screen.note(("savepoint", name))
+    is_kept = False
+    try:
+        with _counted(db):
+            yield block
+        is_kept = not block.force_rollback
+    except Rollback:
+        screen.refuse("it rolls back to a savepoint")
+    finally:
+        if not is_kept:
+            screen.note(("rollback", name))
 
 
 @contextmanager

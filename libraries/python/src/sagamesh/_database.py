@@ -17,7 +17,7 @@ from ._failures import sqlstate, transaction_ended
 from ._hooks import MustRunAlone
 from ._lease import Lease
 from ._savepoints import Savepoints
-from ._statements import Statements
+from ._screen import Screen
 from ._threads import workers
 from ._watch import current_watch
 
@@ -58,9 +58,9 @@ class Database(ABC, Generic[Db]):
         """A block in which `savepoints` learns of those of `db`."""
         return nullcontext()
 
-    def _observe(self, db: Db, statements: Statements) -> AbstractContextManager[None]:
-        """A block in which `statements` learns of all that is sent on `db`, if the adapter can see that."""
-        return nullcontext()
+    def _screen(self, db: Db, screen: Screen) -> AbstractContextManager[None]:
+        """A block in which nothing is sent on `db` unless `screen` admits it."""
+        raise MustRunAlone("the library cannot see the statements of its connection")
 
     async def _flush(self, db: Db) -> None:
         """Sends the ORM's pending writes, at the end of each handler of a batch."""

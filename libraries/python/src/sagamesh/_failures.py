@@ -8,6 +8,9 @@ from collections.abc import Iterator
 from enum import Enum, auto
 from typing import Any
 
+CONFLICTS = ("40001", "40P01")
+"""A serialization failure and a deadlock. The other transaction has won, and a run from a fresh read can succeed."""
+
 # 53400 is a configured limit, so it is not transient.
 _SERVER_IN_TROUBLE = ("53000", "531", "532", "533", "57P", "25P03", "25P04", "25006")
 # By name, because each driver is optional.

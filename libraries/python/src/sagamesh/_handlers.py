@@ -25,7 +25,7 @@ _ROUTE = re.compile(r"(POST|PUT|PATCH|DELETE) (/[^\s?{}<>]*(?:\{\w+\}[^\s?{}<>]*
 
 # Outcomes are polled, and must leave connections for the work that they wait for.
 _OUTCOME_READS_MAX = 2
-_BATCH_MAX = 256
+BATCH_MAX = 256
 
 
 class Options(TypedDict, total=False):
@@ -65,20 +65,11 @@ class Handler(Emitter):
 
 
 @dataclass
-class Habits:
+class Alone:
     """What the earlier batches of a handler have shown."""
 
-    runs_alone: bool = False
-    """Its code could tell a shared transaction from its own."""
-    logged_reasons: set[str] = field(default_factory=set)
-    """The reasons for running alone that the log has given."""
-    has_always_reset: bool = True
-    has_missed_survey: bool = False
-
-    @property
-    def wants_survey(self) -> bool:
-        """A survey of the session is slow, and only a reset needs it. No second batch must fail for lack of one."""
-        return self.has_always_reset or self.has_missed_survey
+    why: str | None = None
+    """How it could tell a shared transaction from its own, if it could."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -86,7 +77,7 @@ class Batchable(Handler):
     """A handler of which up to `batch` runs can share a transaction."""
 
     batch: int | None = None
-    habits: Habits = field(default_factory=Habits, compare=False)
+    alone: Alone = field(default_factory=Alone, compare=False)
 
     def __post_init__(self) -> None:
         check_batch(self.batch, self.name)
@@ -200,8 +191,8 @@ class Operation(Batchable):
 
 
 def check_batch(batch: object, owner: str) -> None:
-    if batch is not None and (type(batch) is not int or not 1 <= batch <= _BATCH_MAX):
-        raise DeclarationError(f"{owner}: `batch` is {batch!r}, and must be an integer from 1 to {_BATCH_MAX}")
+    if batch is not None and (type(batch) is not int or not 1 <= batch <= BATCH_MAX):
+        raise DeclarationError(f"{owner}: `batch` is {batch!r}, and must be an integer from 1 to {BATCH_MAX}")
 
 
 def takes(function: Callable[..., Any], kind: type[Effects[Any]]) -> bool:

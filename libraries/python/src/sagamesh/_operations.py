@@ -26,7 +26,7 @@ from ._database import InThread, Rollback, call, in_context, invoke, run
 from ._effects import Tx
 from ._errors import Reject, RetryAfter, faults, summary
 from ._events import BadKey
-from ._failures import FailedAfterCommit, Fault, fault_of, reason, sqlstate
+from ._failures import CONFLICTS, FailedAfterCommit, Fault, fault_of, reason, sqlstate
 from ._found_rows import find_rows, record_rows
 from ._handlers import Handler, Operation
 from ._http import BODY_BYTES_MAX, Problem, Request, Response, encode_reply
@@ -47,8 +47,8 @@ _HELD_KEY_PAUSE_SECONDS = 0.1
 _RUNS_MAX = 3
 _PAUSE_SECONDS = 0.02
 _UNIQUE_VIOLATION = "23505"
-# A serialization failure, a deadlock and a lock timeout.
-_LOST_RACES = ("40001", "40P01", "55P03")
+_LOCK_TIMEOUT = "55P03"
+_LOST_RACES = (*CONFLICTS, _LOCK_TIMEOUT)
 
 log = logging.getLogger("sagamesh")
 
@@ -156,7 +156,7 @@ class Invocation:
 
     def _can_share(self) -> bool:
         is_small = len(self.request.body) <= SHARED_BODY_BYTES_MAX
-        may_share = (self.operation.batch or 1) > 1 and not self.operation.habits.runs_alone
+        may_share = (self.operation.batch or 1) > 1 and not self.operation.alone.why
         return may_share and self.host.can_share and self.rerun is None and is_small
 
     async def _gather(self) -> Any:

@@ -15,7 +15,7 @@ from ._database import Database, Db
 from ._effects import Emitter
 from ._errors import DeclarationError
 from ._events import Event, check_name, consumed_versions, info, published_versions
-from ._handlers import Consumer, Cron, Operation, Redo, Subscriber, check_batch
+from ._handlers import BATCH_MAX, Consumer, Cron, Operation, Redo, Subscriber, check_batch
 from ._hint import Hint
 from ._personal import personal_fields
 from ._saga import Saga, SagaStep
@@ -33,7 +33,8 @@ class Registry(Generic[Db]):
         check_name(name, "the service's name")
         check_batch(batch, name)
         self.name, self.database = name, database
-        self._module, self._batch = events, batch
+        self._module = events
+        self._batch = batch or BATCH_MAX
         self._emitters: dict[str, Emitter] = {}
         self._redos: list[Redo] = []
         self._flows: list[dict[str, Any]] = []

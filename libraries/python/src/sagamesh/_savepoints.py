@@ -8,6 +8,8 @@ from ._sql import tokens
 Command = tuple[str, str]
 """`savepoint`, `release` or `rollback`, and the savepoint's name."""
 
+_BEFORE_NAME = ("savepoint", "release", "release savepoint", "rollback to", "rollback to savepoint")
+
 
 class Savepoints:
     """The open savepoints of one handler, and the number of its effects at each."""
@@ -41,6 +43,14 @@ class Savepoints:
                 self._open.pop()
             else:
                 del self._effects[self._open[-1][1] :]
+
+
+def only_command(text: str) -> Command | None:
+    """The command of a savepoint, if `text` is nothing else."""
+    words = list(tokens(text))
+    if words[-1:] == [";"]:
+        words.pop()
+    return _command(words) if " ".join(words[:-1]) in _BEFORE_NAME else None
 
 
 def _split(text: str) -> tuple[list[Command], list[Command]]:

@@ -50,7 +50,8 @@ class Service(Registry[Db]):
 
     A service has one adapter, so its handlers with a `tx` are all `def` or all `async def`. Blocking handlers run in up
     to 64 threads, or under Django in the request's thread. Outside calls, cron runs and batches of deliveries get
-    threads beside those. Handlers run in `READ COMMITTED`, also if your own pool or engine has a stricter level.
+    threads beside those. Handlers run at the isolation level of their connection, which the database, the role, your
+    pool or engine, or Django's `OPTIONS` may set. A serialization failure or a deadlock uses no attempt.
 
     The library keeps one connection beside the pool, and probes the database on it every second. That tells the sidecar
     whether your program can work, also with a pool of your own:
@@ -83,8 +84,8 @@ class Service(Registry[Db]):
             database: The adapter, such as `Psycopg()`. It connects when it is first used.
             events: A module whose events of this service are declared, also those that nothing publishes yet.
             schema: A file of SQL that is safe to repeat, which `main` runs for the argument `migrate`.
-            batch: The default of `batch` for its subscribers and saga steps, from 1 to 256. Under load they then share
-                transactions, which is faster. An operation shares only if it sets `batch` itself.
+            batch: The default of `batch` for its subscribers and saga steps, from 1 to 256, and 256 without it. With 1,
+                each delivery has its own transaction. An operation shares only if it sets `batch` itself.
         """
         super().__init__(name, database, events, batch)
         self._schema = Path(schema) if schema else None
@@ -111,13 +112,11 @@ class Service(Registry[Db]):
         Args:
             name: Its stored name. The default is the function's, with dashes; pass that before you rename it.
             batch: Lets up to this many deliveries share a transaction, at most 256. The default is the service's, and 1
-                opts out. The function is still called for each event, and starts as in a transaction of its own. After
-                a failure, each event comes alone. After a call that may have changed the session, the library restores
-                the settings that the connection had before the first one, and those outlast the transaction. PostgreSQL
-                does not list custom settings such as `app.region`, so only those that a policy, function, default or
-                view reads are restored. Set any other in the connection's `options`, or with `alter role`. Work runs
-                alone if its transaction has hooks, or if a call waits 100 ms for a lock or takes a second. "Share
-                transactions under load" in docs/guides/tuning.md lists what still differs, such as `now()`.
+                opts out. The function is still called for each event. If a call fails, waits 100 ms for a lock or takes
+                a second, the batch is rolled back and each event comes alone, which uses no attempt. A subscriber runs
+                alone for good if a statement or the schema is not plain, or if its transaction has hooks. The log and
+                `meshctl subscribers list` then say why. "Share transactions under load" in docs/guides/tuning.md has
+                the rule, and what still differs, such as `now()`.
             read_model: The name under which it is rebuilt together with other subscribers.
             reset: A function of `tx` that deletes the subscriber's rows, for a rebuild.
             options: The settings in `Options`, such as `attempts=3` or `timeout=timedelta(seconds=5)`.

@@ -1,13 +1,17 @@
 """Decides whether the handlers of a batch can share a session of SQLAlchemy."""
 
+import inspect
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager
+from functools import cache
 from typing import Any
 
-from sqlalchemy import Connection, Engine, NullPool
+from sqlalchemy import Connection, Engine, NullPool, event
 from sqlalchemy.orm import Session
 
+from ._drivers import driver_of
 from ._hooks import MustRunAlone, package_of, refuse_hooks, refuse_overrides
+from ._screen import Screen
 from ._sessions import followers_of
 
 # These run once for each transaction. Listeners on statements and flushes run for each handler, as they do alone.
@@ -23,6 +27,9 @@ _SESSION_EVENTS = (
 )
 _CONNECTION_EVENTS = ("engine_connect", "begin", "commit", "rollback")
 _POOL_EVENTS = ("checkout", "checkin", "reset")
+# Their listeners get the driver's cursor.
+_CURSOR_EVENTS = ("before_cursor_execute", "after_cursor_execute")
+_DIALECT_EVENTS = ("do_execute", "do_executemany", "do_execute_no_params")
 
 
 def refuse_listeners(sessions: Any, engine: Engine) -> None:
@@ -71,6 +78,47 @@ def sharing(db: object, session: Session, info: dict[Any, Any]) -> Iterator[Call
         _mute(session, _SESSION_EVENTS)
         _mute(connection, _CONNECTION_EVENTS)
         raise
+
+
+def screening(connection: Connection, screen: Screen) -> AbstractContextManager[None]:
+    """See `Database._screen`. Only psycopg also reports what is sent on the driver's connection itself."""
+    if connection.dialect.driver != "psycopg":
+        return _screening_by_events(connection, screen)
+    from . import _connections
+
+    return _connections.screening(driver_of(connection.connection), screen)
+
+
+@contextmanager
+def _screening_by_events(connection: Connection, screen: Screen) -> Iterator[None]:
+    def admit(_connection: Connection, _cursor: Any, statement: str, parameters: Any, *_: Any) -> tuple[str, Any]:
+        # A listener cannot drop a statement, and psycopg2 refuses an empty one.
+        return statement if screen.admits(statement) else "select null", parameters
+
+    if found := _listeners(connection, _CURSOR_EVENTS) + _listeners(connection.dialect, _DIALECT_EVENTS):
+        raise MustRunAlone(f"the application listens to {found[0][0]}, and its driver is not psycopg 3")
+    kind = connection.__class__
+    event.listen(connection, "before_cursor_execute", admit, retval=True)
+    vars(connection)["_sagamesh_screen"] = screen
+    connection.__class__ = _hiding_its_driver(kind)
+    try:
+        yield
+    finally:
+        connection.__class__ = kind
+        event.remove(connection, "before_cursor_execute", admit)
+
+
+@cache
+def _hiding_its_driver(base: Any) -> Any:
+    def connection(self: Any) -> Any:
+        # `get_raw_connection` asks from a new greenlet, which has no frame below this one.
+        frame = inspect.currentframe()
+        module = frame.f_back.f_globals.get("__name__", "") if frame and frame.f_back else ""
+        if module.partition(".")[0] not in ("sqlalchemy", "sagamesh"):
+            self._sagamesh_screen.refuse("it takes the driver's connection")
+        return base.connection.fget(self)
+
+    return type(base.__name__, (base,), {"connection": property(connection), "__module__": base.__module__})
 
 
 def _listeners(target: Any, events: Iterable[str] = ()) -> list[tuple[str, object]]:

@@ -14,8 +14,8 @@ from ._durations import duration_of
 from ._effects import Emitter
 from ._errors import Reject, RetryAfter, summary
 from ._events import consumed_versions, info
-from ._failures import FailedAfterCommit, Fault, fault_of, reason, sqlstate
-from ._handlers import Consumer, Cron, Handler, Operation, Record, Redo, Subscriber
+from ._failures import CONFLICTS, FailedAfterCommit, Fault, fault_of, reason, sqlstate
+from ._handlers import Batchable, Consumer, Cron, Handler, Operation, Record, Redo, Subscriber
 from ._health import health, stay_silent
 from ._http import Request, Response
 from ._operations import Host, Invocation, log
@@ -110,6 +110,7 @@ def _reset_hooks(service: Registry[Any], name: str) -> list[Handler]:
 
 
 def _failure(service: Registry[Any], name: str, body: Any, error: Exception) -> Response:
+    handler = service._emitters.get(name)
     # The sidecar pauses all deliveries after a 503, and only this one after a 429.
     if fault_of(error) is Fault.OUTAGE:
         log.warning("%s: the database is unavailable: %s", name, reason(error))
@@ -119,11 +120,15 @@ def _failure(service: Registry[Any], name: str, body: Any, error: Exception) -> 
     if _is_batch(body) and not isinstance(error, FailedAfterCommit):
         # The sidecar posts each delivery alone, with no attempt used.
         log_failed_batch(name, error)
-        return Response.json({"handler_ms": []})
+        return _unhandled_list(handler)
+    if _is_conflict(error):
+        # The sidecar posts it again at once.
+        response = Response.text(429, f"it has lost a conflict with another transaction: {sqlstate(error)}")
+        return response.with_header("retry-after", 0).with_header("mesh-conflict", "true")
     request = _only(body)
     # The sidecar logs the answer too. It masks the event's values there, and cannot know these.
     stored = [noted_state(error), request.get("state"), request.get("result")]
-    status, text = _failed_attempt(name, service._emitters.get(name), error)
+    status, text = _failed_attempt(name, handler, error)
     if any(stored):
         text = masked(text, values_in(stored, _personal_fields(service)))
     response = Response.text(status, without_secrets(text))
@@ -134,6 +139,18 @@ def _failure(service: Registry[Any], name: str, body: Any, error: Exception) -> 
         given = [cloud_event.get("data"), stored]
         log_failure(name, error, given, cloud_event, event=cloud_event.get("id"), key=cloud_event.get("subject"))
     return response.with_header("mesh-stack", stack_header(error))
+
+
+def _unhandled_list(handler: Emitter | None) -> Response:
+    if isinstance(handler, Batchable) and handler.alone.why:
+        return Response.json({"handler_ms": [], "runs_alone": handler.alone.why})
+    return Response.json({"handler_ms": []})
+
+
+def _is_conflict(error: Exception) -> bool:
+    """A handler that has caught the error and raised one of ours has chosen its answer."""
+    is_chosen = isinstance(error, Reject | RetryAfter)
+    return fault_of(error) is Fault.WORK and sqlstate(error) in CONFLICTS and not is_chosen
 
 
 def _failed_attempt(name: str, handler: Emitter | None, error: Exception) -> tuple[int, str]:

@@ -152,8 +152,8 @@ def selection(function: str, placeholders: list[str]) -> str:
     if function in ("claim_request", "claim_redo"):
         return f"{statement}, {_default('idle_in_transaction_session_timeout', f'{limit(_IDLE_SECONDS_MAX)}s')}"
     # The sentinel cannot end a session behind a pooler, so a statement would run on with its locks after a cut, unless
-    # the server looks for its client. Not every system can. A batch sets this after its survey, so that it stays local.
-    if function in (("begin_batch", "reset_session") if watch.is_shared else ("claim_all",)) and not watch._is_direct():
+    # the server looks for its client. Not every system can.
+    if function == ("begin_batch" if watch.is_shared else "claim_all") and not watch._is_direct():
         checking = _default("client_connection_check_interval", "250ms")
         return f"{statement}, case when version() ~ 'linux' then {checking} end"
     return statement

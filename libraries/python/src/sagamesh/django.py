@@ -17,13 +17,12 @@ from django.http import Http404, HttpRequest, HttpResponse
 from django.urls import URLPattern, path
 from psycopg import Connection, Cursor
 from psycopg.conninfo import conninfo_to_dict
-from psycopg.rows import tuple_row
 
 from . import _effects, _pools, _sidecar
 from ._adapter import Adapter
 from ._address import configured_url, for_libpq, password_file, with_defaults
-from ._batch import log_running_alone
-from ._connections import observing, text_of
+from ._batch import keep_alone
+from ._connections import screening, text_of
 from ._credentials import id_of
 from ._database import drive
 from ._django_recording import record_requests
@@ -38,7 +37,7 @@ from ._operations import Host, Invocation
 from ._registry import Registry
 from ._routing import not_allowed
 from ._savepoints import Savepoints
-from ._statements import Statements
+from ._screen import Screen
 from ._watch import Watch, selection
 
 __all__ = ["Django", "Tx", "database_settings", "record_requests", "urls"]
@@ -102,8 +101,6 @@ class Django(Adapter[BaseDatabaseWrapper]):
                 if is_outermost:
                     db.on_commit(partial(committed.append, True))
                 try:
-                    if is_outermost:
-                        await self._isolation.enforce(Cursor(db.connection, row_factory=tuple_row))
                     yield db
                 except Exception:
                     watch.saw()
@@ -198,8 +195,8 @@ class Django(Adapter[BaseDatabaseWrapper]):
         with db.execute_wrapper(follow):
             yield
 
-    def _observe(self, db: BaseDatabaseWrapper, statements: Statements) -> AbstractContextManager[None]:
-        return observing(db.connection, statements) if isinstance(db.connection, Connection) else nullcontext()
+    def _screen(self, db: BaseDatabaseWrapper, screen: Screen) -> AbstractContextManager[None]:
+        return screening(db.connection, screen) if isinstance(db.connection, Connection) else super()._screen(db, screen)
 
     def _refuse_hooks(self) -> None:
         super()._refuse_hooks()
@@ -276,7 +273,7 @@ def _view(service: Registry[Any], operations: dict[str, Operation]) -> Any:
             return _send(not_allowed(list(operations)))
         operation = operations[request.method]
         if (operation.batch or 1) > 1:
-            log_running_alone(operation, "under Django's URLs, each request has its own thread and connection")
+            keep_alone(operation, "under Django's URLs, each request has its own thread and connection")
         received = _receive(request)
         if "idempotency-key" in received.headers and hasattr(request, "user"):
             # Django loads the user when it is first read.

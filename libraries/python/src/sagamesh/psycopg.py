@@ -13,7 +13,6 @@ from psycopg import (
     ClientCursor,
     Connection,
     Cursor,
-    IsolationLevel,
     RawCursor,
 )
 from psycopg.rows import tuple_row
@@ -28,7 +27,7 @@ from ._effects import Publishes
 from ._lease import Lease
 from ._patience import limit
 from ._savepoints import Savepoints
-from ._statements import Statements
+from ._screen import Screen
 from ._watch import Watch, current_watch, selection
 
 __all__ = ["AsyncPsycopg", "AsyncTx", "Psycopg", "Tx"]
@@ -69,7 +68,7 @@ class _OnPool(Adapter[Db]):
                 await invoke(kind.check_connection, db)
 
         options["check"] = check if self.is_async else lambda db: drive(check(db))
-        return kind(url, configure=_read_committed, **options)
+        return kind(url, **options)
 
     @asynccontextmanager
     async def _checked_out(self, watch: Watch) -> AsyncIterator[Any]:
@@ -93,11 +92,9 @@ class _OnPool(Adapter[Db]):
             await invoke(pool.putconn, db)
             await _pools.replace_connections(pool, watch)
 
-    async def _begin(self, watch: Watch, db: Any) -> None:
+    def _begin(self, watch: Watch) -> None:
         self._sentinel.answered(watch.connection)
         watch.begin()
-        if db.isolation_level is not IsolationLevel.READ_COMMITTED:
-            await self._isolation.enforce(_cursor(db))
 
     def _pool_use(self) -> tuple[int, int] | None:
         return _pools.use_of(self.pool)
@@ -121,8 +118,8 @@ class _OnPool(Adapter[Db]):
         super()._refuse_hooks()
         _pools.refuse_callbacks(self.pool)
 
-    def _observe(self, db: Db, statements: Statements) -> AbstractContextManager[None]:
-        return _connections.observing(db, statements) if _is_connection(db) else nullcontext()
+    def _screen(self, db: Db, screen: Screen) -> AbstractContextManager[None]:
+        return _connections.screening(db, screen) if _is_connection(db) else super()._screen(db, screen)
 
 
 class Psycopg(_OnPool[Connection[Any]]):
@@ -142,7 +139,7 @@ class Psycopg(_OnPool[Connection[Any]]):
         async with self._checked_out(watch) as db:
             # Inside `transaction()`, psycopg refuses a handler's `commit()` and `rollback()`.
             with db.transaction():
-                await self._begin(watch, db)
+                self._begin(watch)
                 yield db
                 watch.is_committing = True
 
@@ -164,7 +161,7 @@ class AsyncPsycopg(_OnPool[AsyncConnection[Any]]):
     @asynccontextmanager
     async def _watched_transaction(self, watch: Watch) -> AsyncIterator[AsyncConnection[Any]]:
         async with self._checked_out(watch) as db, db.transaction():
-            await self._begin(watch, db)
+            self._begin(watch)
             yield db
             watch.is_committing = True
 
@@ -177,10 +174,6 @@ class AsyncPsycopg(_OnPool[AsyncConnection[Any]]):
 def _is_connection(db: object) -> bool:
     """A subclass of an adapter may give its handlers something else."""
     return isinstance(db, Connection | AsyncConnection)
-
-
-def _read_committed(db: Any) -> Any:
-    return db.set_isolation_level(IsolationLevel.READ_COMMITTED)
 
 
 def _cursor(db: Any) -> Any:

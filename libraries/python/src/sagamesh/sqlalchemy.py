@@ -6,7 +6,7 @@ transaction, and fails the delivery.
 
 import ssl
 from collections.abc import AsyncIterator, Callable, Coroutine
-from contextlib import AbstractAsyncContextManager, AbstractContextManager, asynccontextmanager, nullcontext
+from contextlib import AbstractAsyncContextManager, AbstractContextManager, asynccontextmanager
 from typing import Any, TypeAlias
 
 import sqlalchemy
@@ -40,9 +40,9 @@ from ._errors import DeclarationError
 from ._lease import Lease, guarding
 from ._patience import limit
 from ._savepoints import Savepoints
+from ._screen import Screen
 from ._sessions import Owned, followers_of, note_error, owner_of
-from ._shared_sessions import refuse_listeners, sharing
-from ._statements import Statements
+from ._shared_sessions import refuse_listeners, screening, sharing
 from ._watch import Watch, selection
 
 __all__ = ["AsyncSQLAlchemy", "AsyncTx", "SQLAlchemy", "Tx", "engine_url"]
@@ -117,7 +117,7 @@ class _OnEngine(Adapter[Db]):
         create = create_async_engine if self.is_async else create_engine
         pool = {"pool_size": pool_size(), "max_overflow": 0, "pool_timeout": limit(CONNECT_SECONDS)}
         # The connection that was used last has its plans made and cached.
-        return create(engine_url(url), isolation_level="READ COMMITTED", pool_use_lifo=True, pool_pre_ping=True, **pool)
+        return create(engine_url(url), pool_use_lifo=True, pool_pre_ping=True, **pool)
 
     async def _blocking(self, function: Callable[..., Any], *arguments: Any) -> Any:
         """Calls SQLAlchemy's blocking interface, as its async one does."""
@@ -155,10 +155,6 @@ class _OnEngine(Adapter[Db]):
     def _begin(self, owned: Owned, connection: Connection, watch: Watch) -> None:
         if not self.is_async:
             watch.give_back = connection.connection.detach
-        level = connection.get_execution_options().get("isolation_level", connection.default_isolation_level)
-        if self._isolation.is_too_strict(level):
-            # The pool restores the engine's level when the connection returns.
-            connection.execution_options(isolation_level="READ COMMITTED")
         if self._sentinel.needs_ping(watch.connection):
             try:
                 connection.exec_driver_sql("select 1")
@@ -203,14 +199,9 @@ class _OnEngine(Adapter[Db]):
         finally:
             followers.remove(savepoints)
 
-    def _observe(self, db: Db, statements: Statements) -> AbstractContextManager[None]:
-        # SQLAlchemy's events miss what is sent on the driver's connection, and only psycopg's can report that itself.
+    def _screen(self, db: Db, screen: Screen) -> AbstractContextManager[None]:
         bind = _session(db).bind
-        if not (isinstance(bind, Connection) and bind.dialect.driver == "psycopg"):
-            return nullcontext()
-        from ._connections import observing
-
-        return observing(driver_of(bind.connection), statements)
+        return screening(bind, screen) if isinstance(bind, Connection) else super()._screen(db, screen)
 
     async def _flush(self, db: Db) -> None:
         await self._blocking(_flush, _session(db))

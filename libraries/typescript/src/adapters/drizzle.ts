@@ -16,10 +16,7 @@ interface Transaction {
 }
 
 interface Client<Db> {
-  transaction<Result>(
-    work: (db: Db) => Promise<Result>,
-    options: { isolationLevel: "read committed" },
-  ): Promise<Result>;
+  transaction<Result>(work: (db: Db) => Promise<Result>): Promise<Result>;
   $client: { end(): Promise<void> };
 }
 
@@ -35,8 +32,7 @@ export function drizzle<Db extends Transaction>(client: Client<Db>): Database<Db
   return {
     ...onPool<Db>(
       pool,
-      (connection, work) =>
-        borrow({ pool }, connection, (run) => client.transaction(run, { isolationLevel: "read committed" }), work),
+      (connection, work, onLevel) => borrow({ pool }, connection, (run) => client.transaction(run), work, onLevel),
       () => isOverridden(client, "transaction"),
     ),
     async query(db, text, values) {

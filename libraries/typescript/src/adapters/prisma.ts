@@ -6,7 +6,7 @@ import type { Client as Connection, Pool } from "../connection/driver.ts";
 import { findHook, hookFinders, isOverridden, ownListener } from "../connection/hooks.ts";
 import { allowLoans, borrow, type Loan } from "../connection/loan.ts";
 import { applicationClients } from "../connection/savepoints.ts";
-import { sessionOf } from "../connection/session.ts";
+import { sessionOf, type Wrap } from "../connection/session.ts";
 import type { Database } from "../database.ts";
 import { FOREVER_MS } from "../deadline.ts";
 import { onPool, type Pooled } from "./pool.ts";
@@ -74,12 +74,13 @@ function followClaims(pool: Pool): (answer: unknown) => Connection | undefined {
 
 /**
  * Takes a `PrismaClient` of Prisma 7, with `@prisma/adapter-pg`. `tx.db` is its interactive transaction, whose timeout
- * and isolation level the library sets. See `ServiceOptions.db` for other drivers.
+ * the library sets. It has the `isolationLevel` of the client's `transactionOptions`, or else that of the connection.
+ * See `ServiceOptions.db` for other drivers.
  */
 export function prisma<PrismaClient extends Client>(client: PrismaClient): Database<PrismaTransaction<PrismaClient>> {
   type Db = PrismaTransaction<PrismaClient>;
   const interact = <Result>(work: (db: Db) => Promise<Result>, maxWait = FOREVER_MS, timeout = FOREVER_MS) =>
-    (client.$transaction as Interactive<Db>)(work, { isolationLevel: "ReadCommitted", maxWait, timeout });
+    (client.$transaction as Interactive<Db>)(work, { maxWait, timeout });
   const plain: Database<Db> = {
     // Prisma's own limit of five seconds would end a handler before its `timeout`.
     transaction: (work, timeoutMs) => interact(work, 10_000, timeoutMs),
@@ -94,7 +95,8 @@ export function prisma<PrismaClient extends Client>(client: PrismaClient): Datab
   const attach = async () => {
     const pool = driver.externalPool ?? (await findPool(driver, interact));
     allowLoans(pool);
-    pooled = onPool<Db>(pool, (connection, work) => borrow({ pool }, connection, interact, work), isWrapped);
+    const wrap: Wrap<Db> = (connection, work, onLevel) => borrow({ pool }, connection, interact, work, onLevel);
+    pooled = onPool<Db>(pool, wrap, isWrapped);
     return { ...pooled, pool, claimant: followClaims(pool) };
   };
   let attached: ReturnType<typeof attach> | undefined;

@@ -14,8 +14,12 @@ interface Logging {
   log(what: string, error: unknown): void;
 }
 
-/** The parts and reasons that each service has logged. */
-const logged = new WeakMap<object, Set<string>>();
+/** For each service, why its parts run alone, by their names. A reason lasts as long as the process. */
+const reasons = new WeakMap<Logging, Map<string, string>>();
+
+export function whyAlone(service: Logging, name: string): string | undefined {
+  return reasons.get(service)?.get(name);
+}
 
 /** Why no batch may begin on an adapter. Ask before a connection is taken, so that no hook runs for the batch. */
 export function hookRefusal(database: { transaction: object }): Error | undefined {
@@ -30,12 +34,14 @@ function kindOf(error: unknown): string {
   return serverError(error)?.code ?? (error instanceof Error ? error.name : typeof error);
 }
 
-/** Logs a lasting reason once. Any other is no fault of the program, so it shows only with `NODE_DEBUG=sagamesh`. */
+/**
+ * Keeps and logs a part's first lasting reason. Any other is no fault of the program, so it shows only with
+ * `NODE_DEBUG=sagamesh`.
+ */
 export function noteAlone(service: Logging, name: string, cause: unknown): void {
   debug("the members of a batch of %s run alone: %s", name, kindOf(cause));
-  if (!(cause instanceof Unshareable)) return;
-  const [known, entry] = [logged.get(service) ?? new Set<string>(), `${name} ${cause.message}`];
-  if (known.has(entry)) return;
-  logged.set(service, known.add(entry));
-  service.log(`${name} runs alone, in spite of its \`batch\`:`, cause.message);
+  if (!(cause instanceof Unshareable) || whyAlone(service, name)) return;
+  const known = reasons.get(service) ?? new Map<string, string>();
+  reasons.set(service, known.set(name, cause.message));
+  service.log(`${name} runs alone from now on:`, cause.message);
 }

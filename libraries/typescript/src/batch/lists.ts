@@ -3,7 +3,7 @@
 import { Busy, Outage } from "../failure.ts";
 import { json, type Response } from "../http/message.ts";
 import type { Registry } from "../registry.ts";
-import { noteAlone, Unshareable } from "./alone.ts";
+import { noteAlone, Unshareable, whyAlone } from "./alone.ts";
 import { hasMutableStore } from "./context.ts";
 
 const SHARED_STORE =
@@ -17,11 +17,11 @@ export async function answerList<Db>(
   run: () => Promise<Response>,
 ): Promise<Response> {
   try {
-    if (!hasMutableStore()) return await run();
-    noteAlone(registry, name, new Unshareable(SHARED_STORE));
+    if (hasMutableStore()) throw new Unshareable(SHARED_STORE);
+    if (!whyAlone(registry, name)) return await run();
   } catch (error) {
     if (error instanceof Outage || error instanceof Busy) throw error;
     noteAlone(registry, name, error);
   }
-  return json(200, { handler_ms: [] });
+  return json(200, { handler_ms: [], runs_alone: whyAlone(registry, name) });
 }

@@ -8,7 +8,7 @@ import { Busy, LostCommit, Outage } from "../failure.ts";
 import { execute, handleRequest, type Accepted, type Executed, type Operation } from "../operation.ts";
 import type { Registry } from "../registry.ts";
 import type { ReplyData } from "../reply.ts";
-import { hookRefusal, noteAlone } from "./alone.ts";
+import { hookRefusal, noteAlone, Unshareable, whyAlone } from "./alone.ts";
 import { Batcher } from "./batcher.ts";
 import { inOwnContext } from "./context.ts";
 import { runBatch, type Batch, type Handled } from "./run.ts";
@@ -32,6 +32,7 @@ export function batchRequests<Db>(registry: Registry<Db>, batch = 1): Operation<
     members.length === 1 ? runAlone(members[0]) : runTogether(registry, members),
   );
   return (request) => {
+    if (whyAlone(registry, request.operation.name)) return execute(request);
     const refusal = hookRefusal(request.database);
     if (refusal) {
       noteAlone(registry, request.operation.name, refusal);
@@ -60,7 +61,6 @@ async function runTogether<Db>(registry: Registry<Db>, members: [Member<Db>, ...
   const { database, operation, hint } = members[0].request;
   const replies: ReplyData[] = [];
   const batch: Batch<Db> = {
-    part: operation,
     claim: ["claim_requests", `[${members.map(({ request }) => request.claim).join()}]`],
     withinMs: limit(WITHIN_MS),
     async handle(claim, index) {
@@ -73,7 +73,8 @@ async function runTogether<Db>(registry: Registry<Db>, members: [Member<Db>, ...
   };
   let handled: (Handled | undefined)[] = [];
   try {
-    const refusal = hookRefusal(database);
+    const why = whyAlone(registry, operation.name);
+    const refusal = why ? new Unshareable(why) : hookRefusal(database);
     if (refusal) throw refusal;
     await transact(database, TIMEOUT_MS, async (db) => {
       handled = await runBatch({ database, db }, batch);

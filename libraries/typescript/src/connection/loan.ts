@@ -11,6 +11,7 @@ import { wrappedMethods } from "./hooks.ts";
 
 /** The statements with which an ORM begins and ends its transaction. */
 const FRAME = /^(begin\b|set transaction isolation level |commit$|rollback$)/i;
+const LEVEL = / isolation level (serializable|repeatable read|read committed|read uncommitted)\b/i;
 
 export interface Loan {
   /** The ORM's pool. If it is not known, it becomes the first one that is asked for a connection. */
@@ -43,11 +44,15 @@ export function borrow<Db, Result>(
   client: Client,
   transaction: (work: (db: Db) => Promise<Result>) => Promise<Result>,
   work: (db: Db) => Promise<Result>,
+  onLevel?: (level: string) => void,
 ): Promise<Result> {
   let isWorking = false;
   const query = (...args: unknown[]) => {
     const { text = String(args[0]) } = args[0] as { text?: string };
-    return !isWorking && FRAME.test(text) ? Promise.resolve({ rows: [], fields: [] }) : client.query(...args);
+    if (isWorking || !FRAME.test(text)) return client.query(...args);
+    const level = LEVEL.exec(text)?.[1];
+    if (level) onLevel?.(level);
+    return Promise.resolve({ rows: [], fields: [] });
   };
   loan.client = overlay(client, { query });
   return loans.run(loan, transaction, async (db: Db) => {

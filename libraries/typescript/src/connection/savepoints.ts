@@ -25,6 +25,15 @@ export function savepointStatements(text: string): { command: string; name: stri
   });
 }
 
+const BEFORE_NAME = /^(?:savepoint|release|release savepoint|rollback to|rollback to savepoint)$/;
+
+/** The command and the name of a text that is one statement about a savepoint, and nothing else. */
+export function onlySavepointStatement(text: string): { command: string; name: string } | undefined {
+  const [words, ...others] = statements(text).filter((words) => words.length > 0);
+  const isOnly = words && others.length === 0 && BEFORE_NAME.test(words.slice(0, -1).join(" "));
+  return isOnly ? savepointStatements(text)[0] : undefined;
+}
+
 /** The connections of the application's own transactions, as far as their adapters know them. */
 export const applicationClients = processWide("applicationClients", new WeakMap<object, Client | undefined>());
 

@@ -18,8 +18,22 @@ const ENDED =
   "the handler has ended, so its `db` cannot be used any more: an `await` is missing, or another branch has failed";
 const STRAYED = "the handler has ended its transaction: leave commit and rollback to the library";
 
-/** Runs `work` with an ORM's transaction on `client`, which is in a transaction already. */
-export type Wrap<Db> = <Result>(client: Client, work: (db: Db) => Promise<Result>) => Promise<Result>;
+/**
+ * Runs `work` with an ORM's transaction on `client`, which is in a transaction already. `onLevel` learns of the
+ * isolation level that the ORM asks for, if it does.
+ */
+export type Wrap<Db> = <Result>(
+  client: Client,
+  work: (db: Db) => Promise<Result>,
+  onLevel?: (level: string) => void,
+) => Promise<Result>;
+
+/** Decides what a lent `db` may send. Each method throws to refuse it. */
+export interface Screening {
+  /** Whether the statement is to be sent. If not, it counts as done. */
+  admits(text: string): boolean;
+  refuse(why: string): never;
+}
 
 const sessions = processWide("sessions", new WeakMap<object, Session<unknown>>());
 
@@ -29,25 +43,36 @@ export function sessionOf<Db>(db: Db): Session<Db> | undefined {
 }
 
 /**
- * Begins, and selects the transaction's name. A process that hangs or is cut off would hold its locks for ever, so this
- * also has the server limit the idle time.
+ * Begins at `level` or else at the connection's, and selects the transaction's name. A process that hangs or is cut off
+ * would hold its locks for ever, so this also has the server limit the idle time.
  */
-async function begin(client: Client, idleMs: number): Promise<string> {
+async function begin(client: Client, idleMs: number, level?: string): Promise<string> {
   const [setting, value] = ["'idle_in_transaction_session_timeout'", `'${Math.round(limit(idleMs))}'`];
-  const text = `begin isolation level read committed;
+  const text = `begin${level ? ` isolation level ${level}` : ""};
                 select ${transactionName("pg_backend_pid()", "now()")} as name,
                        case current_setting(${setting}) when '0' then set_config(${setting}, ${value}, true) end`;
   const [, selected] = (await client.query(text)) as unknown as Answer[];
   return String(selected?.rows[0]?.name);
 }
 
+function callbackOf(args: unknown[]) {
+  const { callback } = Object(args[0]) as { callback?: unknown };
+  return [callback, ...args].findLast((argument) => typeof argument === "function");
+}
+
 /** Fails a call of `query` in the way that its form expects. */
-function refuse(error: Error, args: unknown[]): unknown {
-  const { callback, submit } = Object(args[0]) as { callback?: unknown; submit?: unknown };
-  const report = [callback, ...args].findLast((argument) => typeof argument === "function");
+function refuse(error: unknown, args: unknown[]): unknown {
+  const report = callbackOf(args);
   if (report) return process.nextTick(report, error);
-  if (submit) throw error;
+  if (readQuery(args).isCustom) throw error;
   return Promise.reject(error);
+}
+
+/** Answers a call of `query` that is not sent. */
+function skip(args: unknown[]): unknown {
+  const answer = { command: "", rowCount: null, rows: [], fields: [] };
+  const report = callbackOf(args);
+  return report ? process.nextTick(report, null, answer) : Promise.resolve(answer);
 }
 
 /** The text of a call of `query`. A custom query, such as a cursor or a COPY, writes to the connection as it likes. */
@@ -58,8 +83,8 @@ function readQuery([query]: unknown[]): { text: string | undefined; isCustom: bo
 
 export class Session<Db> {
   readonly client: Client;
-  /** Learns of each statement that is sent through a lent `db`. It gets undefined if the text cannot be known. */
-  onStatement: ((text: string | undefined) => void) | undefined;
+  /** It is set while handlers share the transaction. */
+  screen: Screening | undefined;
   readonly #wrap: Wrap<Db>;
   /** The SQLSTATEs that this connection has reported. */
   readonly #reported = new Set<string>();
@@ -76,10 +101,16 @@ export class Session<Db> {
    * Commits unless `work` rejects. If the connection is at fault it throws an `Outage`, whatever `work` has made of
    * that.
    */
-  static async run<Db, Result>(watch: Watch, wrap: Wrap<Db>, work: (db: Db) => Promise<Result>, idleMs: number) {
+  static async run<Db, Result>(
+    watch: Watch,
+    wrap: Wrap<Db>,
+    work: (db: Db) => Promise<Result>,
+    idleMs: number,
+    level?: string,
+  ) {
     const { client, session, unlisten } = await watch.begin(async (client) => {
       const session = new Session(client, wrap);
-      return { client, session, unlisten: session.#listen(), name: await begin(client, idleMs) };
+      return { client, session, unlisten: session.#listen(), name: await begin(client, idleMs, level) };
     });
     let hasEnded = true;
     try {
@@ -116,10 +147,16 @@ export class Session<Db> {
       const { text, isCustom } = readQuery(args);
       if (isLent && this.#isOpen && text && endsTransaction(text)) this.abort(new Interruption(STRAYED));
       if (!isLent || !this.#isOpen) return refuse(this.#cause ?? new Error(ENDED), args);
-      this.onStatement?.(isCustom ? undefined : text);
+      try {
+        if (isCustom || text === undefined) this.screen?.refuse("it uses COPY, a cursor or another custom query");
+        else if (this.screen?.admits(text) === false) return skip(args);
+      } catch (error) {
+        return refuse(error, args);
+      }
       return this.client.query(...args);
     };
-    const lent = overlay(this.client, { query, release: () => undefined }, () => this.onStatement?.(undefined));
+    const onRaw = () => isLent && this.screen?.refuse("it takes the insides of its connection");
+    const lent = overlay(this.client, { query, release: () => undefined }, onRaw);
     return this.#wrap(lent, async (db) => {
       sessions.set(db as object, this as Session<unknown>);
       try {

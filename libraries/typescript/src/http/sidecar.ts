@@ -5,7 +5,7 @@ import { inOwnContext } from "../batch/context.ts";
 import { answerList } from "../batch/lists.ts";
 import { checkSynchronous, recorder, type Effect } from "../effects.ts";
 import { Reject, RetryAfter } from "../errors.ts";
-import { Outage, reasonOf } from "../failure.ts";
+import { isConflict, Outage, reasonOf, serverError } from "../failure.ts";
 import { poolHeader, whyUnready } from "../health.ts";
 import { execute, type Submission } from "../operation.ts";
 import { masked, valuesIn, withoutSecrets } from "../redaction.ts";
@@ -132,8 +132,18 @@ export async function serveSidecar<Db>(
     const run = () => dispatch(registry, kind, name, body, request);
     return await (isList(body) ? answerList(registry, name, run) : run());
   } catch (error) {
-    return failure(registry, name, error, body);
+    const isCall = kind === "subscribers" && registry.subscribers.get(name)?.mode === "reply";
+    return (isCall ? undefined : conflict(error)) ?? failure(registry, name, error, body);
   }
+}
+
+/** The answer after which the sidecar posts a delivery again at once, and counts no attempt. */
+function conflict(error: unknown): Response | undefined {
+  const code = serverError(error)?.code ?? "";
+  // A handler that has caught the error and thrown one of ours has chosen its answer.
+  if (!isConflict(code) || error instanceof Reject || error instanceof RetryAfter) return undefined;
+  const headers = { "retry-after": "0", "mesh-conflict": "true" };
+  return text(429, `it has lost a conflict with another transaction: ${code}`, headers);
 }
 
 function failure<Db>(registry: Registry<Db>, name: string, error: unknown, body: unknown): Response {

@@ -94,13 +94,13 @@ impl LibrarySteps for Steps {
         self: Arc<Self>,
         deliveries: &'a [(&'a Incoming, &'a Span)],
         pool: &'a PgPool,
-        service: &'a str,
+        context: &'a Context,
     ) -> BoxFuture<'a, Result<AskedList, Failure>> {
         Box::pin(async move {
             let (mut listed, mut keys, mut turns) = (Vec::new(), Vec::new(), Vec::new());
             for (index, (incoming, _)) in deliveries.iter().enumerate() {
                 if let Ok(event) = RemoteEvent::read(&self.subscriber, incoming, 1)
-                    && let (Ok(key), seed) = (self.key(&event), self.seed(&event, service))
+                    && let (Ok(key), seed) = (self.key(&event), self.seed(&event, context.name))
                     && !self.endpoint.is_suspect(seed)
                     && let Some(turn) = self.saga.free_turn(&key)
                 {
@@ -115,7 +115,11 @@ impl LibrarySteps for Steps {
             };
             let inputs = listed.iter().zip(&states).map(input).collect::<Result<Vec<_>, _>>()?;
             let seeds = Vec::from_iter(listed.iter().map(|(_, _, seed)| *seed));
-            let answers: Vec<Stepped> = self.endpoint.post_list(JSON, &seeds, &inputs).await?.json()?;
+            let answer = self.endpoint.post_list(JSON, &seeds, &inputs).await?;
+            if let Some(reason) = answer.runs_alone() {
+                context.runs_alone.record(self.subscriber.name, &reason);
+            }
+            let answers: Vec<Stepped> = answer.json()?;
             if answers.len() != listed.len() {
                 return Err(Failure::Reject(anyhow!(
                     "the program has {} answers to {} steps",

@@ -31,6 +31,9 @@ const UNAVAILABLE: u16 = 503;
 /// The status with which a library says that it does not have a path.
 const NOT_FOUND: u16 = 404;
 
+/// How much of a program's reason for running alone is kept.
+const REASON_CHARS_MAX: usize = 300;
+
 /// The time for a program to check a value against its type.
 pub(crate) const CHECK_WITHIN: Duration = Duration::from_secs(5);
 
@@ -146,6 +149,16 @@ impl Answer {
         let Committed { handler_ms } = serde_json::from_slice(&self.body?).unwrap_or_default();
         // The limit keeps the sums of any answer from overflowing.
         Ok(handler_ms.into_iter().map(|millis| Duration::from_secs_f64(millis.clamp(0.0, 1e9) / 1e3)).collect())
+    }
+
+    /// Why the program takes no more lists for this subscriber, if it says so.
+    pub(crate) fn runs_alone(&self) -> Option<String> {
+        #[derive(Deserialize)]
+        struct Refused {
+            runs_alone: String,
+        }
+        let Refused { runs_alone } = serde_json::from_slice(self.body.as_ref().ok()?).ok()?;
+        Some(runs_alone.replace(char::is_control, " ").chars().take(REASON_CHARS_MAX).collect())
     }
 
     pub(crate) fn json<T: DeserializeOwned>(self) -> Result<T, Failure> {

@@ -52,7 +52,11 @@ async fn claimed_by_program(inbox: &SqlInbox, units: &[Unit], endpoint: &Endpoin
     }
     let keys = Vec::from_iter(listed.iter().map(|claim| key(claim.unit)));
     let events = Vec::from_iter(listed.iter_mut().map(|claim| std::mem::take(&mut claim.cloud_event)));
-    match endpoint.post_list(EVENTS, &keys, &events).await.and_then(library::Answer::handler_times) {
+    let answer = endpoint.post_list(EVENTS, &keys, &events).await;
+    if let Some(reason) = answer.as_ref().ok().and_then(library::Answer::runs_alone) {
+        inbox.context.runs_alone.record(units[0].subscriber.name(), &reason);
+    }
+    match answer.and_then(library::Answer::handler_times) {
         Ok(times) => {
             listed.iter().zip(times).for_each(|(claim, time)| units[claim.unit].incoming.handler_time.add(time));
         }
@@ -95,7 +99,7 @@ async fn committed_here(
     steps: Arc<dyn LibrarySteps>,
 ) -> Result<Verdicts, BatchError> {
     let deliveries = Vec::from_iter(units.iter().map(|unit| (&*unit.incoming, &unit.span)));
-    let asked = inbox.ask(Arc::clone(&steps).ask_all(&deliveries, &inbox.pool, inbox.context.name).map(Ok)).await;
+    let asked = inbox.ask(Arc::clone(&steps).ask_all(&deliveries, &inbox.pool, &inbox.context).map(Ok)).await;
     let asked = asked.map_err(|Outage(why)| BatchError::Outage(why))?;
     let AskedList { places, asked, turns: _turns } =
         // The error may quote values, and is logged when its step runs alone.

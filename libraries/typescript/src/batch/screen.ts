@@ -1,0 +1,48 @@
+// Lets only plain statements into a shared transaction.
+//
+// An ORM makes a savepoint for each nested transaction. One that is never rolled back changes nothing, so none is sent.
+// After a rollback to one, the batch cannot commit.
+
+import { onlySavepointStatement } from "../connection/savepoints.ts";
+import type { Screening } from "../connection/session.ts";
+import { Unshareable } from "./alone.ts";
+import { whyNotPlain } from "./plain.ts";
+
+/** Judges what the handlers of one batch are about to send. */
+export class Screen implements Screening {
+  /** It is kept, because the handler may catch it. */
+  refusal: Unshareable | undefined;
+  #savepoints: string[] = [];
+  #hasRolledBack = false;
+
+  admits(text: string): boolean {
+    const why = whyNotPlain(text);
+    if (why === undefined) {
+      this.#check();
+      return true;
+    }
+    const { command, name } = onlySavepointStatement(text) ?? this.refuse(`it has a statement that ${why}`);
+    if (command === "SAVEPOINT") this.#savepoints.push(name);
+    else if (!this.#savepoints.includes(name)) this.refuse("it names a savepoint that it has not made");
+    else if (command === "ROLLBACK") this.#hasRolledBack = true;
+    // As in PostgreSQL, a release also ends the later savepoints.
+    else this.#savepoints.length = this.#savepoints.lastIndexOf(name);
+    return false;
+  }
+
+  /** Call it after a handler has returned. */
+  endHandler(): void {
+    this.#check();
+    this.#savepoints = [];
+  }
+
+  refuse(why: string): never {
+    throw (this.refusal ??= new Unshareable(why));
+  }
+
+  #check(): void {
+    if (this.refusal) throw this.refusal;
+    // A handler whose error merely passes through a savepoint does not get here, and keeps its later batches.
+    if (this.#hasRolledBack) this.refuse("it goes on after a rollback to a savepoint");
+  }
+}
