@@ -10,6 +10,7 @@ from ._effects import Call, Effects, Envelope, GaveUp, Tx
 from ._errors import DeclarationError, Reject, RetryAfter
 from ._events import Event, Model, downcast, upcast
 from ._flows import Step
+from ._guests import outside_transaction
 from ._handlers import Options
 from ._http import Problem, Reply, Request
 from ._incoming import Caller, caller
@@ -46,6 +47,7 @@ __all__ = [
     "caller",
     "database_url",
     "downcast",
+    "outside_transaction",
     "step",
     "upcast",
 ]

@@ -26,10 +26,10 @@ _ADDED = "_sagamesh_added"
 _resizing = Lock()
 
 
-def adopt(pool: Any, sentinel: Sentinel, *, is_async: bool) -> None:
-    """It is safe to repeat."""
+def adopt(pool: Any, sentinel: Sentinel, *, is_async: bool) -> bool:
+    """It is safe to repeat, and returns whether this was the first time."""
     if not sentinel.adopts(pool):
-        return
+        return False
     check, getconn = pool._check, pool.getconn
     vars(pool).setdefault(_OWN_CHECK, check)
 
@@ -58,6 +58,7 @@ def adopt(pool: Any, sentinel: Sentinel, *, is_async: bool) -> None:
     # up, it tries again for the next caller.
     if not pool._reconnect_failed:
         pool.reconnect_timeout = min(pool.reconnect_timeout, limit(CONNECT_SECONDS))
+    return True
 
 
 def refuse_callbacks(pool: Any) -> None:

@@ -1,16 +1,15 @@
 """Runs a transaction on a session of SQLAlchemy. All of it blocks, and an async adapter calls it in a greenlet."""
 
-import asyncio
-import threading
 from contextlib import suppress
 from typing import Any
 from weakref import WeakKeyDictionary
 
 from sqlalchemy import Connection, RootTransaction, event
 from sqlalchemy.engine import ExceptionContext
-from sqlalchemy.orm import Session, SessionTransaction
+from sqlalchemy.orm import Session, SessionTransaction, scoped_session
 
 from ._failures import FailedAfterCommit, transaction_ended
+from ._guests import current_caller
 from ._lease import Lease, current_lease
 from ._savepoints import Savepoints
 from ._watch import Watch
@@ -26,7 +25,7 @@ class Owned:
         self._db, self._session, self._connection, self._watch = db, session, connection, watch
         self.lease: Lease | None = None
         """The lease of the latest handler."""
-        self._caller = _caller()
+        self._caller = current_caller()
         self._root: RootTransaction | None = None
         self._has_seen_error = self._has_sent_commit = False
 
@@ -96,6 +95,22 @@ def owner_of(session: Session) -> Owned | None:
     return _owned.get(session.bind)
 
 
+def session_of(db: Any) -> Session:
+    session: Session = db() if isinstance(db, scoped_session) else getattr(db, "sync_session", db)
+    return session
+
+
+def connection_of(session: Session) -> Connection:
+    """The connection of a session whose transaction the library ends."""
+    assert isinstance(session.bind, Connection)
+    return session.bind
+
+
+def known_followers(session: Session) -> list[Savepoints]:
+    """As `followers_of`, without a call of the session, which another task may be using."""
+    return _followers.get(session, [])
+
+
 def note_error(context: ExceptionContext) -> None:
     """The listener for an engine's `handle_error`."""
     if owned := _owned.get(context.connection):
@@ -126,7 +141,7 @@ def _admit(connection: Connection, *_: Any) -> None:
         lease = current_lease.get()
         if lease and lease.db is owned._db:
             lease.check()
-        elif owned.lease and _caller() != owned._caller:
+        elif owned.lease and current_caller() is not owned._caller:
             # A thread does not inherit its handler's lease.
             owned.lease.check()
 
@@ -157,9 +172,3 @@ def _sending(connection: Connection, _cursor: Any, statement: str, *_: Any) -> N
 def _succeeded(connection: Connection, _cursor: Any, statement: str, *_: Any) -> None:
     for savepoints in _followers[connection]:
         savepoints.succeeded(statement)
-
-
-def _caller() -> object:
-    with suppress(RuntimeError):
-        return asyncio.current_task()
-    return threading.get_ident()

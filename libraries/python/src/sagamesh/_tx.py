@@ -8,6 +8,7 @@ from uuid import UUID
 from ._database import Database, Db, call
 from ._effects import Emitter, Envelope, Tx
 from ._failures import Fault, blame, fault_of, resembles_outage
+from ._guests import Guests, current_guests
 from ._handlers import Handler
 from ._lease import Lease, current_lease
 from ._sandbox import refuse_other_database
@@ -54,7 +55,8 @@ async def handling(
             async with database._lend(db, lease) as tx.db:
                 lease.lent, token = tx.db, current_lease.set(lease)
                 try:
-                    yield tx
+                    async with _hosting(database, lease):
+                        yield tx
                 finally:
                     tx._has_ended = lease.has_ended = True
                     current_lease.reset(token)
@@ -65,6 +67,24 @@ async def handling(
                 tx._has_ended = True
     if continues_flow and tx._flow is not None:
         await call(database, db, "continue_flow", tx._flow)
+
+
+@asynccontextmanager
+async def _hosting(database: Database[Db], lease: Lease) -> AsyncIterator[None]:
+    """The block in which the application's own pool or engine joins the handler's transaction."""
+    guests = Guests(lease)
+    token = current_guests.set(guests)
+    try:
+        yield
+        await guests.wait_for_background(is_async=database.is_async)
+        guests.check()
+        await database._end_guests(guests, is_kept=True)
+        guests.check()
+    except BaseException:
+        await database._end_guests(guests, is_kept=False)
+        raise
+    finally:
+        current_guests.reset(token)
 
 
 def handlers_db(database: Database[Db]) -> Db | None:

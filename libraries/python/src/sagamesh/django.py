@@ -1,7 +1,7 @@
 """The adapter for Django's ORM, and the mount for its URLs."""
 
-from collections.abc import AsyncIterator, Callable, Sequence
-from contextlib import AbstractAsyncContextManager, AbstractContextManager, asynccontextmanager, nullcontext
+from collections.abc import AsyncIterator, Callable, Iterator, Sequence
+from contextlib import AbstractAsyncContextManager, AbstractContextManager, asynccontextmanager, contextmanager, nullcontext
 from dataclasses import replace
 from functools import partial
 from typing import Any, TypeAlias
@@ -197,6 +197,16 @@ class Django(Adapter[BaseDatabaseWrapper]):
 
     def _screen(self, db: BaseDatabaseWrapper, screen: Screen) -> AbstractContextManager[None]:
         return screening(db.connection, screen) if isinstance(db.connection, Connection) else super()._screen(db, screen)
+
+    @contextmanager
+    def _set_connection_aside(self) -> Iterator[None]:
+        own = connections[self.using]
+        second = connections[self.using] = connections.create_connection(self.using)
+        try:
+            yield
+        finally:
+            connections[self.using] = own
+            second.close()
 
     def _refuse_hooks(self) -> None:
         super()._refuse_hooks()

@@ -25,8 +25,8 @@ def mount(
 ) -> None:
     """Adds the sidecar's routes and the operations. Call it after the handlers are declared.
 
-    Every handler runs in the application's context. It must write through `tx.db`, because another session, such as
-    that of Flask-SQLAlchemy, would commit apart from its events.
+    Every handler runs in the application's context. There, `db.session` of Flask-SQLAlchemy joins the handler's
+    transaction, if the adapter has `db.engine`.
 
     An `Idempotency-Key` belongs to Flask-Login's `current_user`, or else to `g.user`.
 
@@ -56,6 +56,7 @@ def mount(
 def _view(app: Flask, service: Registry[Any], operation: Operation) -> Callable[..., Response]:
     def view(**path: str) -> Response:
         user_id = _user_id(app) if "idempotency-key" in request.headers else None
+        _release_session(app)
 
         async def answer(received: _http.Request, host: Host) -> _http.Response:
             return await Invocation(service, operation, path, replace(received, user_id=user_id), host).respond()
@@ -68,6 +69,14 @@ def _view(app: Flask, service: Registry[Any], operation: Operation) -> Callable[
         return Response(response.body, response.status, response.headers)
 
     return view
+
+
+def _release_session(app: Flask) -> None:
+    """A login has read its user on `db.session`, which could not join the handler while it keeps that connection."""
+    if extension := app.extensions.get("sqlalchemy"):
+        from ._guest_sessions import release_if_only_read
+
+        release_if_only_read(extension.session())
 
 
 def _user_id(app: Flask) -> str | None:

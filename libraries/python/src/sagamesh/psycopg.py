@@ -24,6 +24,7 @@ from ._address import CONNECT_SECONDS, configured_url, database_url, password_fi
 from ._database import Db, drive, invoke
 from ._drivers import is_quiet
 from ._effects import Publishes
+from ._guest_connections import admit_guests
 from ._lease import Lease
 from ._patience import limit
 from ._savepoints import Savepoints
@@ -48,7 +49,7 @@ class _OnPool(Adapter[Db]):
         # An adopted pool reads a password file for each connection, if the URL still names it.
         default = configured_url() if password_file(configured_url()) else database_url()
         self.pool = self._new_pool(source or default) if isinstance(source, str | None) else source
-        _pools.adopt(self.pool, self._sentinel, is_async=self.is_async)
+        self._adopt(self.pool)
 
     def redirect(self, url: str) -> Callable[[], None]:
         former, self.pool = self.pool, self._new_pool(url, kwargs=self.pool.kwargs)
@@ -57,6 +58,10 @@ class _OnPool(Adapter[Db]):
     async def close(self) -> None:
         await self._sentinel.stop()
         await invoke(self.pool.close)
+
+    def _adopt(self, pool: Any) -> None:
+        if _pools.adopt(pool, self._sentinel, is_async=self.is_async):
+            admit_guests(pool, self)
 
     def _new_pool(self, url: str, **options: Any) -> Any:
         kind: Any = AsyncConnectionPool if self.is_async else ConnectionPool
@@ -73,7 +78,7 @@ class _OnPool(Adapter[Db]):
     @asynccontextmanager
     async def _checked_out(self, watch: Watch) -> AsyncIterator[Any]:
         pool = self.pool
-        _pools.adopt(pool, self._sentinel, is_async=self.is_async)
+        self._adopt(pool)
         await invoke(pool.open)
         db = await invoke(pool.getconn)
         self._sentinel.hold(db)
@@ -100,7 +105,7 @@ class _OnPool(Adapter[Db]):
         return _pools.use_of(self.pool)
 
     async def _connect_apart(self) -> Any:
-        _pools.adopt(self.pool, self._sentinel, is_async=self.is_async)
+        self._adopt(self.pool)
         db = await _pools.connect_apart(self.pool)
         db.row_factory, db.prepare_threshold = tuple_row, None
         await invoke(db.set_autocommit, True)

@@ -1,7 +1,7 @@
 """The adapters for SQLAlchemy 2, whose `tx.db` is a session.
 
 In a handler the session's `commit()` only flushes, so existing code that calls it works. Its `rollback()` ends the
-transaction, and fails the delivery.
+transaction, and fails the delivery. The engine's other sessions and connections join that transaction.
 """
 
 import ssl
@@ -17,7 +17,7 @@ if sqlalchemy.__version__.startswith("1."):
 from sqlalchemy import URL, Connection, CreateEnginePlugin, Dialect, Engine, create_engine, event, make_url, text
 from sqlalchemy.dialects import plugins
 from sqlalchemy.ext.asyncio import AsyncEngine, AsyncSession, async_sessionmaker, create_async_engine
-from sqlalchemy.orm import Session, scoped_session, sessionmaker
+from sqlalchemy.orm import Session, sessionmaker
 from sqlalchemy.pool import QueuePool
 from sqlalchemy.util import greenlet_spawn
 
@@ -37,11 +37,13 @@ from ._database import Db, drive, invoke
 from ._drivers import driver_of
 from ._effects import Publishes
 from ._errors import DeclarationError
+from ._guest_sessions import admit_guests, end_sessions, guard_statements
+from ._guests import Guests
 from ._lease import Lease, guarding
 from ._patience import limit
 from ._savepoints import Savepoints
 from ._screen import Screen
-from ._sessions import Owned, followers_of, note_error, owner_of
+from ._sessions import Owned, followers_of, note_error, owner_of, session_of
 from ._shared_sessions import refuse_listeners, screening, sharing
 from ._watch import Watch, selection
 
@@ -91,7 +93,7 @@ class _OnEngine(Adapter[Db]):
         bound = await invoke(self.sessions.kw["bind"].connect)
         connection = bound.sync_connection if self.is_async else bound
         db = self.sessions(bind=bound, join_transaction_mode="control_fully")
-        owned = Owned(db, _session(db), connection, watch)
+        owned = Owned(db, session_of(db), connection, watch)
         try:
             await self._blocking(self._begin, owned, connection, watch)
             yield db
@@ -100,7 +102,7 @@ class _OnEngine(Adapter[Db]):
             await self._blocking(owned.close)
 
     async def select(self, db: Db, function: str, *arguments: str) -> str:
-        return str(await self._blocking(_select, _session(db), function, arguments))
+        return str(await self._blocking(_select, session_of(db), function, arguments))
 
     def redirect(self, url: str) -> Callable[[], None]:
         # The factory is changed in place, so that the application's own sessions follow.
@@ -127,8 +129,11 @@ class _OnEngine(Adapter[Db]):
         """Puts the sessions' engine under the sentinel. It is safe to repeat."""
         bind, sentinel = self.sessions.kw["bind"], self._sentinel
         engine: Engine = bind.sync_engine if self.is_async else bind
+        if sentinel.adopts(engine.pool):
+            admit_guests(engine.pool, engine, self)
         if not sentinel.adopts(engine):
             return engine
+        guard_statements(engine, self)
         ping = engine.dialect.do_ping
 
         def hold(connection: Any, *_: Any) -> None:
@@ -186,13 +191,13 @@ class _OnEngine(Adapter[Db]):
         return await (greenlet_spawn(drive, work) if self.is_async else super()._run_apart(work))
 
     def _lend(self, db: Db, lease: Lease) -> AbstractAsyncContextManager[Db]:
-        if owned := owner_of(_session(db)):
+        if owned := owner_of(session_of(db)):
             owned.lease = lease
         return guarding(db, lease)
 
     @asynccontextmanager
     async def _follow(self, db: Db, savepoints: Savepoints) -> AsyncIterator[None]:
-        followers = await self._blocking(followers_of, _session(db))
+        followers = await self._blocking(followers_of, session_of(db))
         followers.append(savepoints)
         try:
             yield
@@ -200,21 +205,25 @@ class _OnEngine(Adapter[Db]):
             followers.remove(savepoints)
 
     def _screen(self, db: Db, screen: Screen) -> AbstractContextManager[None]:
-        bind = _session(db).bind
+        bind = session_of(db).bind
         return screening(bind, screen) if isinstance(bind, Connection) else super()._screen(db, screen)
 
+    async def _end_guests(self, guests: Guests, *, is_kept: bool) -> None:
+        if guests.sessions:
+            await self._blocking(_end_sessions, guests, is_kept)
+
     async def _flush(self, db: Db) -> None:
-        await self._blocking(_flush, _session(db))
+        await self._blocking(_flush, session_of(db))
 
     def _refuse_hooks(self) -> None:
         super()._refuse_hooks()
         refuse_listeners(self.sessions, self._adopt())
 
     def _share(self, db: Db) -> AbstractContextManager[Callable[[], None]]:
-        return sharing(db, _session(db), self.sessions.kw.get("info") or {})
+        return sharing(db, session_of(db), self.sessions.kw.get("info") or {})
 
     def _after_commit(self, db: Db, function: Callable[[], None]) -> None:
-        session = _session(db)
+        session = session_of(db)
         if _AFTER_COMMIT not in vars(session):
             event.listen(session, "after_commit", _committed)
         vars(session)[_AFTER_COMMIT] = function
@@ -270,11 +279,6 @@ def _add_defaults(dialect: Dialect, _record: Any, arguments: list[Any], paramete
         parameters.update(with_defaults(parameters))
 
 
-def _session(db: Any) -> Session:
-    session: Session = db() if isinstance(db, scoped_session) else getattr(db, "sync_session", db)
-    return session
-
-
 def _committed(session: Session) -> None:
     if not session.in_nested_transaction() and (function := vars(session)[_AFTER_COMMIT]):
         vars(session)[_AFTER_COMMIT] = None
@@ -285,6 +289,13 @@ def _flush(session: Session) -> None:
     if owned := owner_of(session):
         owned.check()
     session.flush()
+
+
+def _end_sessions(guests: Guests, is_kept: bool) -> None:
+    if is_kept:
+        # The rows of the other sessions may refer to those of `tx.db`.
+        _flush(session_of(guests.lease.db))
+    end_sessions(guests, is_kept=is_kept)
 
 
 def _select(session: Session, function: str, arguments: tuple[str, ...]) -> Any:

@@ -1,0 +1,150 @@
+"""Lets the application's own pool or engine join the transaction of the handler that uses it.
+
+While a handler runs, a pool hands out the handler's own connection, as a *guest*. A guest's commit does nothing. Its
+rollback cannot take back only its own writes, so after a write it fails the handler. A savepoint for each guest would
+not help: guests overlap, and a session that only reads also ends with a rollback, which would drop events.
+"""
+
+import asyncio
+import threading
+import time
+from collections.abc import Iterator
+from concurrent.futures import Future
+from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
+from contextvars import ContextVar
+from typing import Any
+
+from ._lease import Lease
+from ._patience import limit
+from ._sql import may_write
+from ._watch import current_watch
+
+Caller = asyncio.Task[Any] | threading.Thread
+
+_RETURNED_WITHIN_SECONDS = 5
+_POLL_SECONDS = 0.002
+
+current_guests: "ContextVar[Guests | None]" = ContextVar("current_guests", default=None)
+"""Those of the handler that is running, or that has started this task."""
+
+
+class Guests:
+    """The guests of one handler."""
+
+    def __init__(self, lease: Lease) -> None:
+        self.lease, self.watch, self.caller = lease, current_watch.get(), current_caller()
+        self.present: set[Guest] = set()
+        self.writers: list[Caller] = []
+        """The caller of each write."""
+        self.sessions: dict[Any, Caller] = {}
+        """The application's sessions of SQLAlchemy that were used, each with its first caller."""
+        self.joined_sessions: set[Any] = set()
+        self._failure: str | None = None
+
+    def fail(self, deed: str) -> None:
+        """The error waits for the handler's end. It would hide the handler's own, or be lost in a driver's log."""
+        self._failure = self._failure or deed
+
+    def check(self) -> None:
+        if self._failure:
+            raise RuntimeError(
+                f"{self.lease.name} has {self._failure}. Its other sessions and connections share the transaction of "
+                "`tx.db`, so commit on them, or use `tx.db` with a savepoint, or use `outside_transaction()`"
+            )
+
+    def is_background(self, caller: Caller) -> bool:
+        """Whether `caller` goes on after the handler has returned."""
+        if isinstance(caller, threading.Thread):
+            return caller is not self.caller and caller.is_alive()
+        return caller is not self.caller and not caller.done()
+
+    async def wait_for_background(self, *, is_async: bool) -> None:
+        """Work that has begun in the handler's transaction must end in it, or only a part of it would commit."""
+        deadline = time.monotonic() + limit(_RETURNED_WITHIN_SECONDS)
+        while any(self.is_background(guest.caller) for guest in list(self.present)):
+            if time.monotonic() > deadline:
+                raise RuntimeError(
+                    f"{self.lease.name} has left a task or a thread that still holds the connection of `tx.db`: "
+                    "wait for it, or let it connect within `outside_transaction()`"
+                )
+            if is_async:
+                await asyncio.sleep(_POLL_SECONDS)
+            else:
+                time.sleep(_POLL_SECONDS)  # noqa: ASYNC251
+
+
+class Guest:
+    """One use of the handler's connection, from the application's checkout until its return."""
+
+    def __init__(self, guests: Guests) -> None:
+        self.guests, self.caller = guests, current_caller()
+        self.has_begun = self.has_written = False
+        """Both describe the transaction that the application believes it has."""
+        guests.present.add(self)
+
+    def note(self, text: str) -> None:
+        """Call it before `text` is sent."""
+        self.guests.lease.check()
+        self.has_begun = True
+        if may_write(text):
+            self.has_written = True
+            self.guests.writers.append(current_caller())
+
+    def commit(self) -> None:
+        self.has_begun = self.has_written = False
+
+    def rollback(self) -> None:
+        if self.has_written:
+            self.guests.fail("rolled back a write, or closed its session without a commit")
+        self.commit()
+
+    def leave(self) -> None:
+        self.rollback()
+        self.guests.present.discard(self)
+
+
+def guests_of(database: object) -> Guests | None:
+    """Those of the running handler, if it is one of `database`. A transaction of the library never joins another."""
+    guests = current_guests.get()
+    if guests is None or guests.lease.database is not database or guests.watch is not current_watch.get():
+        return None
+    return None if guests.lease.has_ended else guests
+
+
+def unfinished_transaction() -> Future[None] | None:
+    """The end of the transaction whose handler has left this task behind, which must not miss that handler's rows."""
+    guests = current_guests.get()
+    if guests and guests.lease.has_ended and guests.watch and not guests.watch.ended.done():
+        return guests.watch.ended
+    return None
+
+
+@contextmanager
+def outside_transaction() -> Iterator[None]:
+    """A block in which a handler's pool or engine gives it a second connection, whose commits are its own.
+
+    Such a write stays when the handler fails, and is repeated when the handler runs again. It cannot see the handler's
+    rows, and waits for its locks. A session or a connection that has joined the handler before the block stays joined.
+    """
+    guests = current_guests.get()
+    token = current_guests.set(None)
+    try:
+        with _apart(guests):
+            yield
+    finally:
+        current_guests.reset(token)
+
+
+def _apart(guests: Guests | None) -> AbstractContextManager[None]:
+    if guests is None or guests.lease.has_ended:
+        return nullcontext()
+    database: Any = guests.lease.database
+    block: AbstractContextManager[None] = database._set_connection_aside()
+    return block
+
+
+def current_caller() -> Caller:
+    with suppress(RuntimeError):
+        if task := asyncio.current_task():
+            return task
+    return threading.current_thread()
