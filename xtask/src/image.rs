@@ -160,7 +160,10 @@ fn link(program: &str, platform: Platform, purpose: Build) -> anyhow::Result<Pat
     let sections = tree::output(Command::new("readelf").arg("--dynamic").arg(&built))?;
     let needs: Vec<&str> = sections.lines().filter(|line| line.contains("(NEEDED)")).collect();
     ensure!(needs.is_empty(), "{program} is not static, it needs:\n{}", needs.join("\n"));
-    check_size(program, fs::metadata(&built)?.len() + u64::try_from(ca_bundle()?.len())?)?;
+    // An unoptimised program keeps code that no image ever has, so its size tells nothing.
+    if !matches!(purpose, Build::Trial) {
+        check_size(program, fs::metadata(&built)?.len() + u64::try_from(ca_bundle()?.len())?)?;
+    }
     Ok(built)
 }
 
