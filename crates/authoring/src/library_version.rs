@@ -11,9 +11,7 @@ pub const REMEDY: &str = "run `meshctl upgrade`";
 /// Says that a library is older than its sidecar, or why that cannot be told. `None` if it is not older.
 pub fn concern(library: Option<&str>, sidecar: &str) -> Option<String> {
     let Some(library) = library else {
-        return Some(format!(
-            "it reports no version; if it is Sagamesh's own, it is 0.3.0 or earlier, and older than its sidecar {sidecar}"
-        ));
+        return Some(format!("it reports no version, so it may be older than its sidecar {sidecar}"));
     };
     match (Version::parse(library), Version::parse(sidecar)) {
         (Ok(library), Ok(sidecar)) => {

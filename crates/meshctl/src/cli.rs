@@ -50,7 +50,7 @@ enum Verb {
     New(New),
     /// Generate the schemas, the catalogue, the NATS declarations and the Helm values from the code
     Sync(SyncFiles),
-    /// Bring a project of an earlier release up to date: its libraries, generated files and settings
+    /// Bring a project of an earlier release up to date: its libraries and generated files
     Upgrade(Upgrade),
     /// Run the project on this machine: NATS, PostgreSQL and the services in mesh.toml
     Dev(Dev),

@@ -14,7 +14,7 @@ use super::library::{self, Code, Layout, Package};
 use super::lookup::Source;
 use super::manifest::Origin;
 use super::name::Name;
-use super::{CONNECTIONS, fill, template, workspace};
+use super::{CONNECTIONS, fill, source_file, template, workspace};
 
 /// Folders in Cargo's output directory, which cannot be used as binary names.
 const RESERVED_BY_CARGO: [&str; 4] = ["build", "deps", "examples", "incremental"];
@@ -195,7 +195,7 @@ fn add_table(changes: &mut Changes, table: &str) -> anyhow::Result<()> {
 /// missing optional dependencies.
 fn check_workspace(changes: &Changes, project: &Project, service: &str) -> anyhow::Result<Vec<&'static str>> {
     let path = project.root.join("Cargo.toml");
-    let manifest: toml::Table = toml::from_str(changes.text(&path)?.trim_start_matches('\u{feff}'))?;
+    let manifest: toml::Table = toml::from_str(&source_file::plain(&changes.text(&path)?))?;
     let setting = |name: &str| manifest.get("workspace").and_then(|workspace| workspace.get(name));
     let (mut missing, mut omitted) = (Vec::new(), Vec::new());
     let members = setting("members").and_then(toml::Value::as_array).into_iter().flatten();

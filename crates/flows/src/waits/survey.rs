@@ -112,7 +112,7 @@ impl<'a> Survey<'a> {
                     evidence.unasked = None;
                 }
                 evidence.deliveries.append(&mut reply.deliveries);
-                evidence.unpublished.extend(reply.unpublished.iter().map(|row| Unpublished::from(row.event.clone())));
+                evidence.unpublished.extend(reply.unpublished.iter().cloned().map(Unpublished::from));
                 self.sort_by_flow(service, request, reply);
             }
             Err(Silence::NobodyListens) => {
@@ -207,7 +207,7 @@ impl<'a> Survey<'a> {
             .header_flows(timeline.flow_id)
             .iter()
             .find_map(|flow| self.incomplete.get(&ids::first_namesake(*flow)))?;
-        Some(unknown(service, "the service may have more unsent events: it has many, or runs an earlier release"))
+        Some(unknown(service, "the service has more unsent events than it lists"))
     }
 }
 

@@ -30,7 +30,7 @@ class PasswordFile:
     def __str__(self) -> str:
         # While its writer has removed or emptied the file, the previous password stays.
         with suppress(OSError, UnicodeError, IndexError):
-            text = Path(self.path).read_text(encoding="utf-8")
+            text = Path(self.path).read_text(encoding="utf-8-sig")
             self._latest = text.splitlines()[0] or self._latest
         return self._latest
 

@@ -8,7 +8,7 @@ import pg from "pg";
 /** The first line of a file. It is empty while its writer has removed the file. */
 function firstLine(path: string): string {
   try {
-    return readFileSync(path, "utf8").split(/\r?\n/)[0] ?? "";
+    return new TextDecoder().decode(readFileSync(path)).split(/\r?\n/)[0] ?? "";
   } catch {
     return "";
   }

@@ -43,8 +43,7 @@ impl Show {
     }
 }
 
-/// The number of payload bytes in the reply, if it was truncated. Services of earlier releases send the whole payload and no
-/// size.
+/// The number of payload bytes in the reply, if it was truncated.
 fn truncated_len(Payload { payload_bytes, payload_base64, .. }: &Payload) -> Option<usize> {
     let padding = payload_base64.bytes().rev().take_while(|byte| *byte == b'=').count();
     Some((payload_base64.len() / 4 * 3).saturating_sub(padding)).filter(|sent| sent < payload_bytes)

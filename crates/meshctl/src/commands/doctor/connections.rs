@@ -19,7 +19,7 @@ struct Server<'a> {
     unused: u64,
 }
 
-/// One check for each server, and a warning for each service with a full pool. Replicas of earlier releases do not count their server, and are left out.
+/// One check for each server, and a warning for each service with a full pool.
 pub(super) fn check<'a>(replicas: impl IntoIterator<Item = (&'a str, &'a StatusReply)>) -> Vec<Check> {
     let mut servers: BTreeMap<u64, Server<'_>> = BTreeMap::new();
     let mut full_pools = BTreeMap::new();
