@@ -17,8 +17,9 @@ use super::Generated;
 use provider::Provider;
 use surroundings::Deployment;
 
-/// The table `entry` has a row for each step of a payment, with the transaction and the statement that wrote it.
-const TABLE: &str = "create table if not exists entry (id uuid, kind text, xid xid8 default pg_current_xact_id(),
+/// The table `entry` has a row for each step of a payment, with the statement that wrote it and the start of its transaction.
+/// A default that read the transaction's id would make every handler run alone.
+const TABLE: &str = "create table if not exists entry (id uuid, kind text, begun timestamptz default now(),
                                                        statement text default current_query());";
 const BURST: u128 = 200;
 const OUTAGE: Duration = Duration::from_secs(30);
@@ -131,6 +132,6 @@ async fn until_charged(service: &Deployment, bursts: u128) {
                    from (select kind, count(*) as entries, count(distinct id) as payments from entry group by kind) counted";
     let n = bursts * BURST;
     until(&service.database, entries, format!("charged {n} {n}, noted {n} {n}")).await;
-    let last = format!("select xid from entry where kind = 'noted' order by id desc limit {BURST}");
-    until(&service.database, &format!("select count(distinct xid) < count(*) from ({last}) burst"), true).await;
+    let last = format!("select begun from entry where kind = 'noted' order by id desc limit {BURST}");
+    until(&service.database, &format!("select count(distinct begun) < count(*) from ({last}) burst"), true).await;
 }
