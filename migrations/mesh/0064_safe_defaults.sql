@@ -1,5 +1,24 @@
 -- `cargo xtask routines` has generated this migration from migrations/routines.
 
+create or replace function mesh.begin_batch() returns text language plpgsql as $$
+declare
+    tickets constant text[] := pg_catalog.string_to_array(pg_catalog.current_setting('mesh.deliveries'), pg_catalog.chr(10));
+    first   constant jsonb := (pg_catalog.array_remove(tickets, 'false'))[1];
+    reason  text;
+begin
+    -- A handler that waits for a lock holds up the others. It waits without this limit when it runs alone.
+    set local lock_timeout = '100ms';
+    -- A later member could otherwise heal a violation, with which an earlier one would have failed alone.
+    set constraints all immediate;
+    reason := mesh.why_not_plain();
+    return pg_catalog.json_build_object(
+        'not_plain', reason, 'within_ms', first -> 'batch',
+        'states', case when first ? 'step' and reason is null then mesh.lock_sagas(tickets::jsonb[]) end);
+end
+$$;
+comment on function mesh.begin_batch() is 'Prepares the claimed batch for its handlers, and locks the states of its steps';
+grant execute on routine mesh.begin_batch() to public;
+
 create or replace function mesh.claim_general(deliveries text) returns text language plpgsql
 set search_path = pg_catalog, pg_temp set jit = off set plan_cache_mode = force_generic_plan as $$
 declare
@@ -436,13 +455,18 @@ grant execute on routine mesh.with_starter(text,uuid,text) to public;
 
 create or replace function mesh.store_rows(event_id uuid, handler text, finding jsonb, published text) returns void language plpgsql as $$
 declare
-    by_table constant jsonb := case when published is null then finding -> 'by_table' else mesh.add_writes(finding, published) end;
-    password constant text := E'("[^"\\\\]*(?:password|passwd|passphrase|pwd)(?:.?hash|.?digest)?": )"(?:[^"\\\\]|\\\\.)*"';
+    by_table jsonb := case when published is null then finding -> 'by_table' else mesh.add_writes(finding, published) end;
+    events   jsonb := coalesce(published::jsonb, '[]');
 begin
     -- The handler may have switched to a role of its own.
     if by_table <> '{}' and has_table_privilege('mesh.found_rows', 'update') then
+        -- The input of a delivery is an event. That of a request is not, and its secrets are stored nowhere.
+        if published is null or exists (select from mesh.inbox i where i.event_id = store_rows.event_id and i.subscriber = handler) then
+            events := events || (finding -> 'input');
+        end if;
+        by_table := (select jsonb_object_agg(key, mesh.without_secrets(value, null, events)) from jsonb_each(by_table));
         insert into mesh.found_rows as stored (event_id, handler, tables, snapshot_start, snapshot_end, started_at)
-        values (event_id, handler, regexp_replace(by_table::text, password, E'\\1"redacted"', 'gi'), (finding ->> 'snapshot')::pg_snapshot,
+        values (event_id, handler, by_table::text, (finding ->> 'snapshot')::pg_snapshot,
                 case when published is not null then pg_current_snapshot() end, (finding ->> 'at')::timestamptz)
         on conflict on constraint found_rows_pkey do update
         set tables = excluded.tables, transaction_id = excluded.transaction_id, snapshot_start = excluded.snapshot_start,
@@ -591,6 +615,173 @@ begin
     return mesh.insert_event(id, sent.type, sent.key, mesh.bucket(sent.key), headers, sent.data::text);
 end
 $$;
+
+create or replace function mesh.why_not_plain() returns text language plpgsql
+set search_path = pg_catalog, pg_temp set jit = off as $$
+declare
+    fingerprint text;
+    reason      text;
+begin
+    -- Such a snapshot would hide a migration from `mesh.confirm_plain_schema`, and one conflict would repeat all members.
+    if current_setting('transaction_isolation') in ('repeatable read', 'serializable') then
+        return 'its isolation level is ' || current_setting('transaction_isolation');
+    end if;
+    if pg_my_temp_schema() <> 0 then
+        select format('its connection has the temporary table %s, which a commit may empty', objid::regclass) into reason
+        from pg_depend where refclassid = 'pg_namespace'::regclass and refobjid = pg_my_temp_schema() and classid = 'pg_class'::regclass
+        limit 1;
+        if found then
+            return reason;
+        end if;
+    end if;
+
+    -- Every change of a row gives it another `xmin`.
+    fingerprint := hash_array_extended(array(
+        select xmin from pg_proc where oid >= 16384
+        union all select xmin from pg_trigger where not tgisinternal
+        union all select xmin from pg_attrdef
+        union all select xmin from pg_constraint where contype = 'c'
+        union all select xmin from pg_type where typtype = 'd'
+        union all select xmin from pg_policy
+        union all select xmin from pg_rewrite
+        union all select xmin from pg_foreign_table), 0);
+    if fingerprint = current_setting('mesh.plain_schema', true) then
+        return null;
+    end if;
+    reason := coalesce(mesh.why_no_plain_functions(), mesh.why_no_plain_tables());
+    if reason is null then
+        fingerprint := set_config('mesh.plain_schema', fingerprint, false);
+    end if;
+    return reason;
+end
+$$;
+comment on function mesh.why_not_plain is 'Null if handlers may share this transaction, and otherwise the reason why each runs alone';
+grant execute on routine mesh.why_not_plain() to public;
+
+create or replace function mesh.confirm_plain_schema() returns void language plpgsql as $$
+declare
+    reason constant text := mesh.why_not_plain();
+begin
+    if reason is not null then
+        raise 'the members of this shared transaction have to run alone: %', reason using errcode = 'object_not_in_prerequisite_state';
+    end if;
+end
+$$;
+
+create or replace function mesh.why_no_plain_functions() returns text language plpgsql stable as $$
+begin
+    return (
+        select format('the function %s %s', p.oid::regproc, reason)
+        from pg_proc p
+        join pg_language l on l.oid = p.prolang
+        left join pg_depend d on (d.classid, d.objid, d.deptype) = ('pg_proc'::regclass, p.oid, 'e')
+        left join pg_extension e on e.oid = d.refobjid,
+        lateral (select case
+            when e.extname like 'postgis%' then null
+            when l.lanname in ('c', 'internal') then case
+                when p.prorettype = 'trigger'::regtype then case
+                    when (e.extname in ('autoinc', 'insert_username', 'lo', 'moddatetime', 'refint', 'pg_cron')) is not true
+                    then 'is a compiled trigger, which cannot be read' end
+                when e.oid is null and p.provolatile = 'v' and p.prokind = 'f' then 'is compiled code, which cannot be read' end
+            -- No plain statement can name it.
+            when e.oid is not null and mesh.why_no_plain_words(p.proname) is not null then null
+            when l.lanname not in ('sql', 'plpgsql') then format('is written in %s, which cannot be read', l.lanname)
+            else coalesce(mesh.why_no_plain_body(coalesce(pg_get_function_sqlbody(p.oid), p.prosrc)),
+                          mesh.why_no_plain_words(pg_get_expr(p.proargdefaults, 0)))
+        end offset 0) as _ (reason)
+        -- A procedure needs `call`, and an event trigger a change of the schema. Neither is plain.
+        where p.oid >= 16384 and p.pronamespace <> 'mesh'::regnamespace and p.prokind <> 'p' and p.prorettype <> 'event_trigger'::regtype
+          and (p.prorettype <> 'trigger'::regtype or p.oid in (select tgfoid from pg_trigger where not tgisinternal))
+          and reason is not null
+        limit 1);
+end
+$$;
+grant execute on routine mesh.why_no_plain_functions() to public;
+
+create or replace function mesh.why_no_plain_tables() returns text language plpgsql stable as $$
+begin
+    return (
+        with own as (
+            select oid, relkind from pg_class
+            where oid >= 16384 and relnamespace <> 'mesh'::regnamespace and relkind in ('r', 'p', 'v', 'f')
+        ), object (catalog, id, part, reason) as (
+            select 'pg_trigger'::regclass, oid, 0,
+                   case when tgdeferrable then 'waits for the commit'
+                        when tgqual is not null or tgfoid < 16384 then mesh.why_no_plain_words(pg_get_triggerdef(oid)) end
+            from pg_trigger where not tgisinternal and tgrelid in (select oid from own)
+            union all
+            select 'pg_class'::regclass, oid, 0, 'has a transaction of its own on another server' from own where relkind = 'f'
+            union all
+            select 'pg_policy'::regclass, oid, 0,
+                   mesh.why_no_plain_words(concat_ws(' ', pg_get_expr(polqual, polrelid), pg_get_expr(polwithcheck, polrelid)))
+            from pg_policy
+            union all
+            select 'pg_class'::regclass, ev_class, 0,
+                   case when ev_action::text like '%{NOTIFY%' then 'has a rule that waits for the commit'
+                        else mesh.why_no_plain_words(pg_get_ruledef(oid)) end
+            from pg_rewrite
+            where ev_class in (select oid from own)
+              and ev_class not in (select objid from pg_depend where refclassid = 'pg_extension'::regclass and classid = 'pg_class'::regclass)
+            union all
+            select 'pg_class'::regclass, adrelid, adnum, 'has a default that ' || mesh.why_no_plain_words(pg_get_expr(adbin, adrelid))
+            from pg_attrdef where adrelid in (select oid from own)
+            union all
+            select 'pg_type'::regclass, oid, 0, 'has a default that ' || mesh.why_no_plain_words(pg_get_expr(typdefaultbin, 0))
+            from pg_type where typtype = 'd' and oid >= 16384
+            union all
+            select 'pg_constraint'::regclass, oid, 0, mesh.why_no_plain_words(pg_get_expr(conbin, conrelid))
+            from pg_constraint where contype = 'c' and oid >= 16384 and connamespace <> 'mesh'::regnamespace
+        )
+        select format('the %s %s', pg_describe_object(catalog, id, part), reason) from object where reason is not null limit 1);
+end
+$$;
+grant execute on routine mesh.why_no_plain_tables() to public;
+
+create or replace function mesh.why_no_plain_body(body text) returns text language plpgsql immutable as $$
+declare
+    quoted   constant text := $re$'[^']*'|"[^"]*"$re$;
+    inside   constant text := '(?:[^*]|[*]+[^*/])*';
+    code     constant text := regexp_replace(lower(body collate "C"), format(E'(%s)|--[^\n\r]*|/[*]%s[*]+/', quoted, inside), E'\\1 ', 'g');
+    unquoted constant text := regexp_replace(code, quoted, '""', 'g');
+    -- What follows the word tells a command from a variable or a column of that name.
+    command  constant text := substring(unquoted from
+        E'(?:^|;|>>|\\m(?:begin|atomic|then|else|loop))\\s*\\m(alter|call|copy|create|deallocate|discard|do|drop|explain|listen|load|lock|'
+        'notify|prepare|refresh|reset|set|show|truncate|unlisten)\\M(?!\\s*(?:[:=.,)[]|(?:nothing|end|else|when)\\M))');
+begin
+    return case
+        when unquoted ~ E'\\mexception\\s+when\\M' then 'can catch an error'
+        when unquoted ~ E'\\mexecute\\M' then 'runs a query from a string'
+        when unquoted ~ E'\\m(ref)?cursor\\M' or command in ('set', 'reset', 'discard') then 'can change the session'
+        when command in ('notify', 'listen', 'unlisten') then 'waits for the commit'
+        when command is not null then 'does more than read and write rows'
+        when unquoted ~ E'[$]([^[:space:]$0-9][^[:space:]$]*)?[$]' or strpos(body, E'\\''') > 0 or body ~ format('/[*]%s/[*]', inside)
+            then 'has quotes or comments that cannot be read'
+        else mesh.why_no_plain_words(code)
+    end;
+end
+$$;
+grant execute on routine mesh.why_no_plain_body(text) to public;
+
+create or replace function mesh.why_no_plain_words(code text) returns text language plpgsql immutable strict as $$
+declare
+    rest constant text := regexp_replace(lower(code collate "C"),
+        E'\\m(pg_(catalog|advisory_xact_lock(_shared)?|backend_pid|column_size|get_serial_sequence|sleep|typeof)'
+        '|mesh[.](read_saga|find_rows|record_rows))\\M', ' ', 'g');
+begin
+    return case
+        when rest ~ E'\\m(set_config|set_limit|setseed|isn_weak|lo_open|dblink\\w*|pg_settings|pg_temp\\w*)\\M'
+          or rest ~ E'\\minto\\s*(--|/[*]|\\m(temp|temporary|local|global)\\M)' then 'can change the session'
+        when rest ~ E'\\m(txid_\\w+|pg_current_xact_id\\w*|[xc]min|[xc]max)\\M|(::|\\mas\\s)\\s*xid\\M'
+            then 'reads the identity of its transaction'
+        when rest ~ E'\\mpg_(notify|logical_emit_message)\\M' then 'waits for the commit'
+        when rest ~ E'\\m(pg_[a-z]|lock_timeout\\M)' then 'uses the state of the server'
+        when rest ~ E'\\m(mesh"?\\s*([.]|--|/[*])|set_context\\M)' then 'uses the schema mesh'
+        when rest ~ E'_to_xml|\\m(ts_stat|ts_rewrite|crosstab[0-9]?|connectby|xpath_table)\\M' then 'runs a query from a string'
+        when rest ~ E'\\mu&["'']' then 'has quotes or comments that cannot be read'
+    end;
+end
+$$;
+grant execute on routine mesh.why_no_plain_words(text) to public;
 
 create or replace function mesh.claim_redo(delivery text) returns text language plpgsql set search_path = pg_catalog, pg_temp as $$
 declare
@@ -849,6 +1040,46 @@ begin
     on conflict do nothing;
 end
 $$;
+
+create or replace function mesh.letters(name text) returns text language sql immutable
+return regexp_replace(lower(name collate "C"), '[^a-z]', '', 'g');
+grant execute on routine mesh.letters(text) to public;
+
+create or replace function mesh.names_password(name text) returns boolean language sql immutable
+return mesh.letters(name) ~ '(password|passwd|passphrase|pwd)(hash|digest)?$';
+grant execute on routine mesh.names_password(text) to public;
+
+create or replace function mesh.names_secret(name text) returns boolean language sql immutable
+return mesh.letters(name) ~ 'passw|passphrase|secret|csrf|credential|authorization|(pwd|token|apikey|privatekey|cardnumber|cvv|cvc|otp)(hash|digest)?$'
+       and (not (name ~* '[_-](at|id|method|state|status|type)$' or name ~ '(At|Id|Method|State|Status|Type)$')
+            or mesh.letters(name) like '%secretid');
+grant execute on routine mesh.names_secret(text) to public;
+
+create or replace function mesh.stand_in(secret text) returns text language sql stable
+return case when mesh.parse_uuid(secret) is not null then left(encode(sha256(convert_to(secret, 'UTF8')), 'hex'), 32)::uuid::text
+            when length(secret) < 16 then repeat('0', length(secret))
+            else left(encode(sha256(convert_to(secret, 'UTF8')), 'hex'), length(secret)) end;
+grant execute on routine mesh.stand_in(text) to public;
+
+create or replace function mesh.without_secrets(document jsonb, field text, events jsonb) returns jsonb language plpgsql stable as $$
+begin
+    if jsonb_typeof(document) = 'object' and document <> '{}' then
+        return (select jsonb_object_agg(key, mesh.without_secrets(value, coalesce(field, case when mesh.names_secret(key) then key end), events))
+                from jsonb_each(document));
+    elsif jsonb_typeof(document) = 'array' and document <> '[]' then
+        return (select jsonb_agg(mesh.without_secrets(value, field, events) order by ordinality)
+                from jsonb_array_elements(document) with ordinality);
+    elsif field is null or jsonb_typeof(document) <> 'string' then
+        return document;
+    elsif mesh.names_password(field) then
+        return '"redacted"';
+    elsif jsonb_path_exists(events, 'strict $.** ? (@ == $secret)', jsonb_build_object('secret', document)) then
+        return document;
+    end if;
+    return to_jsonb(mesh.stand_in(document #>> '{}'));
+end
+$$;
+grant execute on routine mesh.without_secrets(jsonb,text,jsonb) to public;
 
 create or replace function mesh.stage(event_type text, key text, body json, cause jsonb, inout emitter text, revision integer,
                                       due_at timestamptz, delay interval,

@@ -71,7 +71,6 @@ pub fn twin<O: Older<Newer: Contract> + JsonSchema>() -> TwinDeclaration {
 }
 
 /// An event's contract as data, independent of its Rust type. [`declare`] builds it; [`Contract`] has an example.
-#[doc(alias = "EventDeclaration")]
 #[derive(Debug, Clone)]
 pub struct EventDeclaration {
     /// Its type.

@@ -37,7 +37,8 @@ impl Prospects {
         let is_way_to_success =
             |event: &str| (is_end(event) || is_goal(event) && first_way.contains(event)) && !after_end.contains(event);
         let is_defeat = |event: &str| failures.contains(event) || is_end(event) && setbacks.contains(event);
-        let declared = services.iter().flat_map(ServiceEntry::events).map(|event| event.event_type.qualified_name());
+        let declared =
+            services.iter().flat_map(|service| &service.events).map(|event| event.event_type.qualified_name());
         let requested = &(&graph.requested | &graph.offered) - &graph.entries;
         let mut prospects = Self { requested, ..Self::default() };
         for event in declared.chain(events_of(flow).cloned()) {

@@ -50,7 +50,7 @@ pub(crate) fn openers(step: &Step) -> impl Iterator<Item = &String> {
 /// The events that mean that a flow will not succeed: the catalogue's failures and compensations, and those that the
 /// steps imply.
 pub(super) fn setbacks(flow: &Flow, services: &[ServiceEntry], graph: &Graph) -> BTreeSet<String> {
-    let declared = || services.iter().flat_map(ServiceEntry::events);
+    let declared = || services.iter().flat_map(|service| &service.events);
     let Graph { undos, effects, .. } = graph;
     let mut setbacks = graph.setbacks.clone();
     let is_undeclared = |name: &str| declared().all(|event| event.event_type.qualified_name() != name);

@@ -15,6 +15,7 @@ use uuid::Uuid;
 
 use super::give_up::Limits;
 use super::{Incoming, Verdict};
+use crate::base::context::ServiceContext;
 use crate::base::gathering::Gathering;
 use crate::base::metrics;
 use crate::handler::call::{Call, GaveUp};
@@ -231,7 +232,7 @@ pub(crate) trait LibrarySteps: Send + Sync {
         self: Arc<Self>,
         deliveries: &'a [(&'a Incoming, &'a Span)],
         pool: &'a PgPool,
-        service: &'a str,
+        context: &'a ServiceContext,
     ) -> BoxFuture<'a, Result<AskedList, Failure>>;
 
     /// The call that applies these answers in a transaction.

@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use cli_base::json;
 use cli_base::outcome::Failure;
 use serde_json::Value;
 use sha2::{Digest, Sha256};

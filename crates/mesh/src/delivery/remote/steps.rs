@@ -12,6 +12,7 @@ use tracing::Span;
 use uuid::Uuid;
 
 use super::event::RemoteEvent;
+use crate::base::context::ServiceContext;
 use crate::delivery::Incoming;
 use crate::delivery::registry::{AskedList, LibrarySteps, Prepared, PreparedBatch};
 use crate::handler::failure::Failure;
@@ -94,7 +95,7 @@ impl LibrarySteps for Steps {
         self: Arc<Self>,
         deliveries: &'a [(&'a Incoming, &'a Span)],
         pool: &'a PgPool,
-        context: &'a Context,
+        context: &'a ServiceContext,
     ) -> BoxFuture<'a, Result<AskedList, Failure>> {
         Box::pin(async move {
             let (mut listed, mut keys, mut turns) = (Vec::new(), Vec::new(), Vec::new());

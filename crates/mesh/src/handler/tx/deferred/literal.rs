@@ -3,8 +3,6 @@
 //! The input is the binary form that sqlx would send, so any Rust type works that is encoded as one of these PostgreSQL types.
 //! For every other value there is no literal, and its statement is bound as usual.
 
-use std::fmt::Write;
-
 use bytes::Buf;
 use sqlx::postgres::PgArgumentBuffer;
 use sqlx::{Encode, Postgres, Type};
