@@ -1,5 +1,132 @@
 -- `cargo xtask routines` has generated this migration from migrations/routines.
 
+drop routine mesh.effects_of(json);
+
+drop routine mesh.first_event(uuid,json);
+
+create or replace function mesh.apply_general(work text) returns text language plpgsql
+set search_path = pg_catalog, pg_temp set jit = off set plan_cache_mode = force_generic_plan as $$
+declare
+    current     constant text := coalesce(current_setting('mesh.delivery', true), '');
+    ticket      constant jsonb := nullif(current, '');
+    is_request  constant boolean := ticket ? 'root';
+    tickets     constant text[] := case when is_request then array[current]
+                                        else string_to_array(current_setting('mesh.deliveries', true), chr(10)) end;
+    outcome     json;
+    lists       json;
+    first_event uuid;
+    guard       refcursor := 'mesh_awaits_apply';
+    setting     text;
+begin
+    if mesh.has_bad_escape(work) then
+        perform mesh.refuse('an event or the reply has a NUL character or a lone surrogate in a string');
+    end if;
+    outcome := work;
+    lists := outcome -> 'effects';
+    if (json_typeof(lists) = 'array' and json_array_length(lists) = nullif(cardinality(tickets), 0)) is not true then
+        raise exception 'mesh.apply: call it once after mesh.claim_all or mesh.claim_request, in the same transaction, with one list '
+                        'of `effects` for each delivery' using errcode = 'object_not_in_prerequisite_state';
+    end if;
+    first_event := mesh.apply_effects(tickets, lists);
+
+    if ticket ? 'outer' then
+        setting := set_config('mesh.delivery', ticket ->> 'outer', true);
+        if ticket ->> 'outer' <> '' then
+            return '{"commit":true}';
+        end if;
+    elsif is_request then
+        -- A trigger may have published the first event.
+        perform mesh.finish_request(ticket, outcome -> 'reply', coalesce((ticket ->> 'id')::uuid, first_event));
+    else
+        setting := set_config('mesh.deliveries', '', true);
+        if ticket ? 'redo' then
+            perform mesh.finish_redo(ticket);
+        elsif ticket ? 'rehearsal' then
+            return null;
+        end if;
+    end if;
+    if 'false' <> any (tickets) then
+        close guard;
+    end if;
+    return '{"commit":true}';
+end
+$$;
+
+create or replace function mesh.apply_batch(work text) returns text language plpgsql
+set search_path = pg_catalog, pg_temp set jit = off set plan_cache_mode = force_generic_plan
+set enable_seqscan = off set enable_hashjoin = off set enable_mergejoin = off as $$
+declare
+    tickets constant jsonb[] := string_to_array(nullif(current_setting('mesh.deliveries', true), ''), chr(10))::jsonb[];
+    first   constant jsonb := (array_remove(tickets, 'false'))[1];
+    members json[];
+    effects mesh.effect[];
+    kinds   record;
+    setting text;
+begin
+    if mesh.has_bad_escape(work) then
+        perform mesh.refuse('an event or a reply has a NUL character or a lone surrogate in a string');
+    end if;
+    members := array(select json_array_elements(work::json));
+    if (cardinality(members) = cardinality(tickets) or cardinality(members) < cardinality(tickets) and first ?| '{batch,root}')
+       is not true or first ?| '{letter,reset,redo,rehearsal}' then
+        raise exception 'mesh.apply_batch: call it once after mesh.claim_all or mesh.claim_requests, in the same transaction, with an '
+                        'object for each member of the batch' using errcode = 'object_not_in_prerequisite_state';
+    end if;
+    setting := mesh.confirm_plain_schema();
+
+    effects := mesh.stage_effects(tickets, members);
+    select bool_or(e.is_valid is not true or exists (select from mesh.held_event h where h.partition_key = e.key offset 0)) as is_refused,
+           bool_or(e.action = 'publish') as publishes, bool_or(e.action <> 'publish') as schedules
+    into kinds from unnest(effects) e;
+    if kinds.is_refused then
+        perform mesh.refuse('an effect of the batch is invalid, or its key is held: run each member alone');
+    end if;
+    if kinds.schedules then
+        perform mesh.apply_schedules(effects);
+    end if;
+    if kinds.publishes then
+        perform mesh.insert_staged(array(
+            select v from unnest(effects) with ordinality e, lateral unnest(e.versions) v where e.action = 'publish'));
+    end if;
+
+    if first ? 'root' then
+        perform mesh.finish_requests(tickets, members, effects);
+    elsif cardinality(members) < cardinality(tickets) then
+        delete from mesh.inbox i using unnest(tickets[cardinality(members) + 1:]) as ticket
+        where i.event_id = (ticket ->> 'occurrence')::uuid and i.subscriber = ticket ->> 'subscriber';
+    end if;
+    if first ? 'step' then
+        perform mesh.save_sagas(tickets, array(select member -> 'saga' from unnest(members) as member));
+    end if;
+
+    setting := set_config('mesh.deliveries', '', true);
+    if first is not null then
+        execute 'close mesh_awaits_apply';
+    end if;
+    return 'null';
+end
+$$;
+comment on function mesh.apply_batch is
+    'Applies the effects, replies and saga states of a batch, and releases the claims that it has left';
+
+create or replace function mesh.finish_rehearsal(ticket jsonb) returns json language plpgsql set search_path = pg_catalog, pg_temp as $$
+declare
+    flow constant uuid := ticket ->> 'flow';
+begin
+    return (
+        select coalesce(json_agg(json_build_object(
+                   'event_id', id, 'event_type', event_type, 'key', partition_key, 'body', convert_from(payload, 'UTF8'),
+                   'due_at', to_char(due_at at time zone 'UTC', 'YYYY-MM-DD"T"HH24:MI:SS.MS"Z"')) order by due_at is not null, place), '[]')
+        from (select o.event_id, o.event_type, o.partition_key, o.payload, null::timestamptz, o.seq from mesh.published_by(ticket) o
+              union all
+              select v.id, v.event_type, s.partition_key, v.payload, s.due_at, s.id
+              from mesh.scheduled s, unnest(s.event_ids, s.event_types, s.payloads) as v (id, event_type, payload)
+              where (s.partition_key = flow::text or s.flow_id = flow and s.flow_id::text <> s.partition_key)
+                and s.cause_id = (ticket ->> 'id')::uuid and s.emitter = concat(ticket ->> 'service', '/', ticket ->> 'emitter')
+             ) as _ (id, event_type, partition_key, payload, due_at, place));
+end
+$$;
+
 create or replace function mesh.begin_batch() returns text language plpgsql as $$
 declare
     tickets constant text[] := pg_catalog.string_to_array(pg_catalog.current_setting('mesh.deliveries'), pg_catalog.chr(10));
@@ -18,6 +145,72 @@ end
 $$;
 comment on function mesh.begin_batch() is 'Prepares the claimed batch for its handlers, and locks the states of its steps';
 grant execute on routine mesh.begin_batch() to public;
+
+create or replace function mesh.begin_batch(wants_survey text) returns text language plpgsql as $$
+declare
+    begun constant json := mesh.begin_batch();
+begin
+    if begun ->> 'not_plain' is not null then
+        perform mesh.confirm_plain_schema();
+    end if;
+    return pg_catalog.json_build_object('is_plain', true, 'survey', null, 'within_ms', begun -> 'within_ms', 'states', begun -> 'states');
+end
+$$;
+comment on function mesh.begin_batch(text) is 'Unused, except by the libraries of 0.5.0';
+
+create or replace function mesh.survey_session() returns text language sql return null::text;
+comment on function mesh.survey_session is 'Unused, except by a batch that is running during the upgrade from 0.5.0';
+
+create or replace function mesh.custom_settings() returns setof text language sql stable as 'select null::text where false';
+comment on function mesh.custom_settings is 'Unused, except by a batch that is running during the upgrade from 0.5.0';
+
+create or replace function mesh.reset_session(survey text) returns text language plpgsql as $$
+begin
+    raise 'a session cannot be reset: run each member of this batch alone' using errcode = 'object_not_in_prerequisite_state';
+end
+$$;
+comment on function mesh.reset_session is 'Unused, except by a batch that is running during the upgrade from 0.5.0';
+
+create or replace function mesh.has_plain_schema() returns boolean language sql stable return false;
+comment on function mesh.has_plain_schema is 'Unused, except by the runtime of 0.5.0';
+
+create or replace function mesh.reset_settings() returns void language plpgsql as $$
+declare
+    levels constant text[] := '{off, local, remote_write, on, remote_apply}';
+    -- `mesh.durability` remembers the level while a later handler lowers it.
+    asked  constant integer := greatest(pg_catalog.array_position(levels, pg_catalog.current_setting('synchronous_commit')),
+                                        pg_catalog.array_position(levels, pg_catalog.current_setting('mesh.durability', true)));
+begin
+    reset all;
+    if asked > pg_catalog.array_position(levels, pg_catalog.current_setting('synchronous_commit')) then
+        perform pg_catalog.set_config('synchronous_commit', levels[asked], true),
+                pg_catalog.set_config('mesh.durability', levels[asked], true);
+    end if;
+end
+$$;
+comment on function mesh.reset_settings is 'Unused, except by the runtime of 0.5.0';
+
+create or replace function mesh.batch_room(handlers text) returns text language sql immutable
+return greatest(0, 16 - handlers::integer)::text;
+comment on function mesh.batch_room is 'Unused, except by the runtime and the libraries of 0.5.0';
+
+create or replace function mesh.count_subtransactions() returns integer language sql return null::integer;
+comment on function mesh.count_subtransactions is 'Unused, except by a batch that is running during the upgrade from 0.5.0';
+
+create or replace function mesh.is_being_rebuilt(name text) returns boolean language plpgsql set search_path = pg_catalog, pg_temp as $$
+begin
+    -- This writes nothing. It fails if a rebuild has begun since the snapshot, since every read model has its row from the start.
+    if mesh.has_one_snapshot() then
+        insert into mesh.rebuild select * from mesh.rebuild where subscriber = name on conflict do nothing;
+    end if;
+    return exists (select from mesh.rebuild where subscriber = name and state in ('resetting', 'feeding'));
+end
+$$;
+grant execute on routine mesh.is_being_rebuilt(text) to public;
+
+create or replace function mesh.has_one_snapshot() returns boolean language sql stable
+return current_setting('transaction_isolation') in ('repeatable read', 'serializable');
+grant execute on routine mesh.has_one_snapshot() to public;
 
 create or replace function mesh.claim_general(deliveries text) returns text language plpgsql
 set search_path = pg_catalog, pg_temp set jit = off set plan_cache_mode = force_generic_plan as $$
@@ -77,6 +270,55 @@ begin
         setting := set_config('idle_in_transaction_session_timeout', tickets[1] ->> 'timeout_ms', true);
     end if;
     return '[' || array_to_string(seeds, ',') || ']';
+end
+$$;
+
+create or replace function mesh.claim_tickets(tickets jsonb[], first_line text) returns uuid[] language plpgsql as $$
+declare
+    first      constant jsonb := tickets[1];
+    first_name constant text := first ->> 'subscriber';
+    claimed    uuid[];
+begin
+    -- The sidecar has posted such a delivery without asking the database, so the claim makes the sidecar's other checks too.
+    if first ? 'incarnation' then
+        if first ->> 'incarnation' is distinct from mesh.incarnation()
+           or exists (select from mesh.subscriber s where s.name = first_name and s.paused_at is not null) then
+            return null;
+        end if;
+    end if;
+
+    if first ? 'letter' then
+        claimed := case when mesh.claim_letter(first_line) then array[first ->> 'occurrence'] end;
+    elsif first ? 'reset' then
+        claimed := case when mesh.claim_reset(first -> 'reset') then array[first ->> 'occurrence'] end;
+    elsif first ? 'rebuild' then
+        with inserted as (
+            insert into mesh.inbox as i (event_id, subscriber, content, rebuild)
+            select distinct on (1) (t ->> 'occurrence')::uuid, first_name, (t ->> 'content')::bigint, r.run
+            from unnest(tickets) as t, mesh.rebuild r
+            where r.subscriber = first_name and r.run = (t ->> 'rebuild')::integer and r.state = 'feeding'
+            order by 1
+            on conflict (event_id, subscriber) do update set rebuild = excluded.rebuild
+            where coalesce(i.rebuild, 0) < excluded.rebuild and i.no_effect is distinct from 'dead_letter'
+            returning event_id
+        )
+        select array_agg(event_id) into claimed from inserted;
+        -- Fails if the snapshot hides a later run.
+        perform mesh.is_being_rebuilt(first_name);
+    else
+        -- In a fixed order, so that two transactions that claim the same deliveries cannot deadlock.
+        with inserted as (
+            insert into mesh.inbox (event_id, subscriber, content)
+            select (t ->> 'occurrence')::uuid, first_name, (t ->> 'content')::bigint
+            from unnest(tickets) as t
+            where not exists (select from mesh.must_wait(first_name, t ->> 'key', (t ->> 'occurrence')::uuid))
+            order by 1
+            on conflict do nothing
+            returning event_id
+        )
+        select array_agg(event_id) into claimed from inserted;
+    end if;
+    return claimed;
 end
 $$;
 
@@ -153,6 +395,24 @@ end
 $$;
 grant execute on routine mesh.note_lone_claim(uuid,text) to public;
 
+create or replace function mesh.claim_letter(delivery text) returns boolean language plpgsql set search_path = pg_catalog, pg_temp as $$
+declare
+    ticket constant jsonb := delivery;
+begin
+    if ticket ? 'rehearsal' then
+        update mesh.dead_letter set state = 'dead', discarded_at = null, discarded_by = null, discard_reason = null
+        where id = (ticket #>> '{letter,id}')::bigint and state = 'discarded';
+    end if;
+    if not mesh.claim(delivery) then
+        return false;
+    end if;
+    if mesh.is_being_rebuilt(ticket ->> 'subscriber') then
+        raise exception 'mesh.claim_all: a rebuild of % has begun', ticket ->> 'subscriber' using errcode = 'object_in_use';
+    end if;
+    return true;
+end
+$$;
+
 create or replace function mesh.reopen_dead_letter(letter jsonb) returns boolean language plpgsql
 set search_path = pg_catalog, pg_temp as $$
 declare
@@ -208,6 +468,12 @@ begin
 end
 $$;
 grant execute on routine mesh.look_up_claims(uuid[],text[],text[]) to public;
+
+create or replace function mesh.look_up(event_ids uuid[], subscribers text[], keys text[])
+returns table (is_settled boolean, has_dead_letter boolean, is_rebuilding boolean, server text) language sql as $$
+    select is_settled, has_dead_letter, is_rebuilding, server from mesh.look_up_claims(event_ids, subscribers, keys)
+$$;
+comment on function mesh.look_up is 'Unused, except by the sidecar of 0.5.0';
 
 create or replace function mesh.with_kind(flow uuid, kind bytea) returns uuid language sql immutable
 return encode(substr(uuid_send(flow), 1, 10) || kind, 'hex')::uuid;
@@ -563,6 +829,60 @@ end
 $$;
 comment on function mesh.claim_all is 'Claims the deliveries of one request of the sidecar, in the transaction of the caller';
 
+create or replace function mesh.lock_ordinary(step jsonb) returns text language plpgsql as $$
+declare
+    locked constant mesh.saga_state := mesh.lock_saga_row(step ->> 'saga', step ->> 'key');
+begin
+    return json_build_object('key', locked.key, 'state', locked.state, 'version', locked.version);
+end
+$$;
+
+create or replace function mesh.apply(work text) returns text language plpgsql as $$
+declare
+    answer constant text := mesh.apply_ordinary(work);
+begin
+    if answer is not null then
+        return answer;
+    end if;
+    set constraints all immediate;
+    return pg_catalog.json_build_object('commit', false, 'answer', pg_catalog.json_build_object(
+        'events', mesh.finish_rehearsal(pg_catalog.current_setting('mesh.delivery')::pg_catalog.jsonb)));
+end
+$$;
+comment on function mesh.apply is 'Publishes, schedules and cancels for the claimed deliveries or request, and stores the reply';
+
+create or replace function mesh.apply_ordinary(work text) returns text language plpgsql
+set search_path = pg_catalog, pg_temp set jit = off set plan_cache_mode = force_generic_plan as $$
+declare
+    line    constant text := current_setting('mesh.delivery', true);
+    ticket  constant jsonb := case when starts_with(line, '{') and not mesh.has_bad_escape(work) then line::jsonb end;
+    lists   constant json := case when not ticket ?| '{outer,redo,rehearsal}' then work::json -> 'effects' end;
+    list    constant json := case when lists -> 1 is null then lists -> 0 end;
+    event   uuid;
+    guard   refcursor := 'mesh_awaits_apply';
+    setting text;
+begin
+    if json_typeof(list) = 'array' and list -> 1 is null
+       and (ticket ? 'root' and not ticket ? 'id' or line = current_setting('mesh.deliveries', true)) then
+        if list -> 0 is not null then
+            event := mesh.publish_ordinary(ticket, list -> 0);
+            if event is null then
+                return mesh.apply_general(work);
+            end if;
+        end if;
+        if ticket ? 'root' then
+            setting := mesh.finish_request(ticket, work::json -> 'reply', event);
+        else
+            setting := set_config('mesh.deliveries', '', true);
+        end if;
+        close guard;
+        return '{"commit":true}';
+    end if;
+    return mesh.apply_general(work);
+end
+$$;
+grant execute on routine mesh.apply_ordinary(text) to public;
+
 create or replace function mesh.publish_ordinary(ticket jsonb, effect json) returns uuid language plpgsql as $$
 declare
     sent        constant mesh.sent_effect := json_populate_record(null::mesh.sent_effect,
@@ -616,6 +936,46 @@ begin
 end
 $$;
 
+create or replace function mesh.apply_step(work text, outcome text) returns text language plpgsql
+set search_path = pg_catalog, pg_temp set jit = off set plan_cache_mode = force_generic_plan set enable_seqscan = off as $$
+declare
+    ticket      constant jsonb := nullif(current_setting('mesh.delivery', true), '');
+    applied     constant text := mesh.apply_ordinary(work);
+    saga_name   constant text := ticket #>> '{step,saga}';
+    own_key     constant text := outcome::json ->> 'key';
+    new_state   constant json := outcome::json -> 'state';
+    has_ended   constant boolean := outcome::json ->> 'ended';
+    is_ordinary boolean := json_typeof(new_state) = 'object';
+    fields      text[];
+begin
+    if has_ended then
+        perform from mesh.scheduled s where s.partition_key = any (mesh.spellings(own_key) || (ticket #>> '{step,key}')) limit 1;
+        is_ordinary := is_ordinary and not found;
+        if ticket #> '{step,keyed_by_field}' = '[]' then
+            fields := '{}';
+        else
+            fields := array(select jsonb_array_elements_text(ticket #> '{step,keyed_by_field}'));
+        end if;
+    end if;
+    if is_ordinary then
+        insert into mesh.saga_step (saga, subscriber, event_id, key, state, version, steps)
+        select s.saga, ticket ->> 'subscriber', (ticket ->> 'occurrence')::uuid, s.key, s.state, s.version, s.steps
+        from mesh.saga_state s where s.saga = saga_name and s.key = own_key
+        on conflict do nothing;
+        if found then
+            update mesh.saga_state s
+            set state = new_state, version = (outcome::json ->> 'version')::integer, steps = s.steps + 1, keyed_by_field = fields,
+                quiet_from = case when has_ended then now() end
+            where s.saga = saga_name and s.key = own_key;
+            return applied;
+        end if;
+    end if;
+    perform mesh.save_sagas(array[mesh.claimed_step()], array[outcome::json]);
+    return applied;
+end
+$$;
+comment on function mesh.apply_step is 'Applies the effects of the claimed step, and stores the state that it has left';
+
 create or replace function mesh.why_not_plain() returns text language plpgsql
 set search_path = pg_catalog, pg_temp set jit = off as $$
 declare
@@ -623,7 +983,7 @@ declare
     reason      text;
 begin
     -- Such a snapshot would hide a migration from `mesh.confirm_plain_schema`, and one conflict would repeat all members.
-    if current_setting('transaction_isolation') in ('repeatable read', 'serializable') then
+    if mesh.has_one_snapshot() then
         return 'its isolation level is ' || current_setting('transaction_isolation');
     end if;
     if pg_my_temp_schema() <> 0 then
@@ -641,9 +1001,9 @@ begin
         union all select xmin from pg_trigger where not tgisinternal
         union all select xmin from pg_attrdef
         union all select xmin from pg_constraint where contype = 'c'
-        union all select xmin from pg_type where typtype = 'd'
+        union all select xmin from pg_type where oid >= 16384 and typtype = 'd'
         union all select xmin from pg_policy
-        union all select xmin from pg_rewrite
+        union all select xmin from pg_rewrite where oid >= 16384
         union all select xmin from pg_foreign_table), 0);
     if fingerprint = current_setting('mesh.plain_schema', true) then
         return null;
@@ -682,7 +1042,7 @@ begin
                 when p.prorettype = 'trigger'::regtype then case
                     when (e.extname in ('autoinc', 'insert_username', 'lo', 'moddatetime', 'refint', 'pg_cron')) is not true
                     then 'is a compiled trigger, which cannot be read' end
-                when e.oid is null and p.provolatile = 'v' and p.prokind = 'f' then 'is compiled code, which cannot be read' end
+                when e.oid is null and p.provolatile <> 'i' and p.prokind = 'f' then 'is compiled code, which cannot be read' end
             -- No plain statement can name it.
             when e.oid is not null and mesh.why_no_plain_words(p.proname) is not null then null
             when l.lanname not in ('sql', 'plpgsql') then format('is written in %s, which cannot be read', l.lanname)
@@ -692,7 +1052,7 @@ begin
         -- A procedure needs `call`, and an event trigger a change of the schema. Neither is plain.
         where p.oid >= 16384 and p.pronamespace <> 'mesh'::regnamespace and p.prokind <> 'p' and p.prorettype <> 'event_trigger'::regtype
           and (p.prorettype <> 'trigger'::regtype or p.oid in (select tgfoid from pg_trigger where not tgisinternal))
-          and reason is not null
+          and not pg_is_other_temp_schema(p.pronamespace) and reason is not null
         limit 1);
 end
 $$;
@@ -703,7 +1063,7 @@ begin
     return (
         with own as (
             select oid, relkind from pg_class
-            where oid >= 16384 and relnamespace <> 'mesh'::regnamespace and relkind in ('r', 'p', 'v', 'f')
+            where oid >= 16384 and relnamespace <> 'mesh'::regnamespace and relkind in ('r', 'p', 'v', 'f') and relpersistence <> 't'
         ), object (catalog, id, part, reason) as (
             select 'pg_trigger'::regclass, oid, 0,
                    case when tgdeferrable then 'waits for the commit'
@@ -746,12 +1106,12 @@ declare
     -- What follows the word tells a command from a variable or a column of that name.
     command  constant text := substring(unquoted from
         E'(?:^|;|>>|\\m(?:begin|atomic|then|else|loop))\\s*\\m(alter|call|copy|create|deallocate|discard|do|drop|explain|listen|load|lock|'
-        'notify|prepare|refresh|reset|set|show|truncate|unlisten)\\M(?!\\s*(?:[:=.,)[]|(?:nothing|end|else|when)\\M))');
+        'notify|open|prepare|refresh|reset|set|show|truncate|unlisten)\\M(?!\\s*(?:[:=.,)[]|(?:nothing|end|else|when)\\M))');
 begin
     return case
         when unquoted ~ E'\\mexception\\s+when\\M' then 'can catch an error'
         when unquoted ~ E'\\mexecute\\M' then 'runs a query from a string'
-        when unquoted ~ E'\\m(ref)?cursor\\M' or command in ('set', 'reset', 'discard') then 'can change the session'
+        when unquoted ~ E'\\m(ref)?cursor\\M' or command in ('set', 'reset', 'discard', 'open') then 'can change the session'
         when command in ('notify', 'listen', 'unlisten') then 'waits for the commit'
         when command is not null then 'does more than read and write rows'
         when unquoted ~ E'[$]([^[:space:]$0-9][^[:space:]$]*)?[$]' or strpos(body, E'\\''') > 0 or body ~ format('/[*]%s/[*]', inside)
@@ -783,6 +1143,47 @@ end
 $$;
 grant execute on routine mesh.why_no_plain_words(text) to public;
 
+create or replace function mesh.insert_staged(events mesh.staged[]) returns void language plpgsql set search_path = pg_catalog, pg_temp as $$
+declare
+    first    constant mesh.staged := events[1];
+    versions jsonb;
+    locking  text;
+begin
+    -- Above read committed, a key cannot be locked once another transaction has published under it since the snapshot. PostgreSQL's
+    -- error names neither the key nor the remedy. Catching it takes a subtransaction, which read committed is spared.
+    if mesh.has_one_snapshot() then
+        begin
+            for locking in select distinct e.key from unnest(events) e order by e.key loop
+                insert into mesh.key_version as k (partition_key, version) values (locking, 0)
+                on conflict (partition_key) do update set version = k.version;
+            end loop;
+        exception when serialization_failure then
+            raise serialization_failure using message = format(
+                '%s, while publishing under the key %L at the isolation level %s: run the transaction again, '
+                'or begin it in read committed and lock the rows that it decides on',
+                sqlerrm, locking, current_setting('transaction_isolation'));
+        end;
+    end if;
+    if cardinality(events) = 1 then
+        perform mesh.insert_event(first.id, first.event_type, first.key, first.bucket, first.headers, first.body);
+        return;
+    end if;
+    with bumped as (
+        insert into mesh.key_version as k (partition_key, version)
+        select e.key, count(*) from unnest(events) e group by e.key order by e.key
+        on conflict (partition_key) do update set version = k.version + excluded.version
+        returning partition_key, version
+    )
+    select jsonb_object_agg(partition_key, version) into versions from bumped;
+    insert into mesh.outbox (bucket_group, event_id, subject, event_type, partition_key, key_version, headers, payload)
+    select e.bucket / 4, e.id, 'evt.' || e.event_type || '.' || e.bucket, e.event_type, e.key,
+           (versions -> e.key)::bigint + 1 - row_number() over (partition by e.key collate "C" order by e.ordinality desc),
+           e.headers, convert_to(e.body, 'UTF8')
+    from unnest(events) with ordinality e
+    order by e.ordinality;
+end
+$$;
+
 create or replace function mesh.claim_redo(delivery text) returns text language plpgsql set search_path = pg_catalog, pg_temp as $$
 declare
     ticket   constant jsonb := delivery;
@@ -812,6 +1213,54 @@ end
 $$;
 comment on function mesh.claim_redo is
     'Begins the redo of a lost request, in the transaction of the caller, or returns null if it is done';
+
+create or replace function mesh.claim_request(request text) returns text language plpgsql
+set search_path = pg_catalog, pg_temp set jit = off set plan_cache_mode = force_generic_plan set enable_seqscan = off as $$
+declare
+    service    constant text := (select name from mesh.service);
+    -- A publisher may run inside a handler, whose ticket `mesh.apply` then puts back.
+    enclosing  constant text := coalesce(current_setting('mesh.delivery', true), '');
+    unverified constant text := 'the database was restarted or replaced, and has not been compared with the stream yet';
+    sent       mesh.sent_request;
+    admitted   record;
+    ticket     jsonb;
+    setting    text;
+begin
+    if mesh.has_bad_escape(request) then
+        return mesh.problem(400, 'bad-request', 'the request has a NUL character or a lone surrogate');
+    end if;
+    sent := json_populate_record(null::mesh.sent_request, request::json);
+    if service is null then
+        perform mesh.refuse('this database belongs to no service yet: run `meshctl sidecar SERVICE migrate`');
+    elsif sent.operation is null or sent.rerun is not null and mesh.parse_uuid(sent.rerun) is null then
+        raise exception 'mesh.claim_request: pass a JSON object with `operation`, and `rerun` only as the sidecar has posted it'
+            using errcode = 'invalid_parameter_value';
+    elsif mesh.awaits_recovery() then
+        if sent.route is null then
+            raise exception 'mesh.claim_request: %', unverified using errcode = 'cannot_connect_now';
+        end if;
+        return mesh.problem(503, 'unavailable', unverified);
+    end if;
+
+    admitted := mesh.admit_request(service, sent);
+    if admitted.answer is not null then
+        return admitted.answer;
+    end if;
+    if sent.route is not null or enclosing = '' then
+        setting := mesh.await_apply();
+    end if;
+    -- The ticket is parsed for each event, so it leaves out what only `mesh.finish_request` needs.
+    ticket := admitted.ticket - array['key', 'fingerprint', 'record'];
+    if sent.route is null then
+        ticket := ticket || jsonb_build_object('outer', enclosing);
+    else
+        setting := set_config('mesh.request', admitted.ticket::text, true);
+    end if;
+    setting := set_config('mesh.delivery', ticket::text, true);
+    return '{"seed":"' || mesh.seed_of(ticket) || '"}';
+end
+$$;
+comment on function mesh.claim_request is 'Begins a request, in the transaction of the caller, or returns the reply that it gets';
 
 create or replace function mesh.admit_request(service text, sent mesh.sent_request, out ticket jsonb, out answer text) language plpgsql as $$
 declare
@@ -920,10 +1369,27 @@ begin
     end if;
     if found then
         answer := mesh.stored_answer(stored, fingerprint, digest, credentials);
+    elsif mesh.has_one_snapshot() then
+        perform mesh.confirm_new_key(operation, key, scope);
     end if;
 end
 $$;
 grant execute on routine mesh.claim_scoped_key(text,text,bytea,text,text) to public;
+
+create or replace function mesh.confirm_new_key(operation text, key text, scope text) returns void language plpgsql
+set search_path = pg_catalog, pg_temp as $$
+#variable_conflict use_variable
+begin
+    insert into mesh.idempotency (operation, key, scope, fingerprint, root_id, status, headers, body)
+    select operation, key, owner, '', gen_random_uuid(), 200, '[]', '' from unnest(array['', coalesce(scope, '')]) as owner
+    on conflict do nothing;
+    raise no_data_found;
+exception when no_data_found then
+    -- The error has taken the rows back, so that no other caller of the key waits for them.
+    return;
+end
+$$;
+grant execute on routine mesh.confirm_new_key(text,text,text) to public;
 
 create or replace function mesh.stored_answer(stored mesh.idempotency, fingerprint bytea, digest text, credentials text) returns text
 language plpgsql stable as $$
@@ -1038,6 +1504,122 @@ begin
     values ((ticket ->> 'root')::uuid, coalesce(mesh.continued_flow(ticket ->> 'continues', null), flow),
             left(record, -1) || ',' || substr(added, 2), clock_timestamp())
     on conflict do nothing;
+end
+$$;
+
+create or replace function mesh.claim_key(operation text, header text, fingerprint bytea, out key text, out digest text, out answer text)
+language sql set search_path = pg_catalog, pg_temp as $$
+    select * from mesh.claim_scoped_key(operation, header, fingerprint, null, null)
+$$;
+comment on function mesh.claim_key is 'Unused, except by a request that is running during the upgrade from 0.5.0';
+
+create or replace function mesh.lock_sagas(tickets jsonb[]) returns json language plpgsql set search_path = pg_catalog, pg_temp as $$
+declare
+    saga   text;
+    keys   text[] := '{}';
+    taken  text[] := '{}';
+    states json[] := '{}';
+    locked record;
+begin
+    for place in 1 .. coalesce(cardinality(tickets), 0) loop
+        saga := coalesce(saga, tickets[place] -> 'step' ->> 'saga');
+        keys[place] := tickets[place] -> 'step' ->> 'key';
+        states[place] := null;
+    end loop;
+    for locked in select * from mesh.lock_saga_rows(saga, keys) loop
+        if locked.key = any (taken) then
+            raise cardinality_violation using message = format('saga %s, key %s: a batch has two steps for this state', saga, locked.key);
+        end if;
+        taken := array_append(taken, locked.key);
+        states[locked.place] := json_build_object('key', locked.key, 'state', locked.state, 'version', locked.version);
+    end loop;
+    return array_to_json(states);
+end
+$$;
+
+create or replace function mesh.lock_saga_rows(saga text, keys text[])
+returns table (place integer, key text, state json, version integer, steps bigint) language plpgsql
+set search_path = pg_catalog, pg_temp set jit = off set plan_cache_mode = force_generic_plan set enable_seqscan = off as $$
+begin
+    return query
+    select asked.place::integer, locked.key, locked.state, locked.version, locked.steps
+    from (select * from unnest(keys) with ordinality as k (key, place) where k.key is not null
+          order by lower(k.key collate "C"), k.key collate "C" offset 0) as asked,
+         mesh.lock_saga_row(saga, asked.key) as locked;
+end
+$$;
+grant execute on routine mesh.lock_saga_rows(text,text[]) to public;
+
+create or replace function mesh.lock_saga_row(saga_name text, asked text) returns mesh.saga_state language plpgsql as $$
+declare
+    spellings constant text[] := mesh.spellings(asked);
+    own_key   text := asked;
+    locked    mesh.saga_state;
+    nothing   text;
+begin
+    if cardinality(spellings) > 1 then
+        -- Two first steps that spell a UUID differently would otherwise create a row each.
+        nothing := pg_advisory_xact_lock(mesh.saga_lock(saga_name, spellings[2]));
+        select s.key into own_key from mesh.saga_state s where s.saga = saga_name and s.key = any (spellings)
+        order by s.key <> asked limit 1;
+        if not found then
+            -- No other spelling would find a key in mixed case.
+            own_key := case when asked = spellings[3] then asked else spellings[2] end;
+            if mesh.has_one_snapshot() then
+                insert into mesh.saga_state (saga, key) select saga_name, unnest(spellings) on conflict do nothing;
+                delete from mesh.saga_state s where s.saga = saga_name and s.key = any (spellings);
+            end if;
+        end if;
+    end if;
+    insert into mesh.saga_state as s (saga, key) values (saga_name, own_key)
+    on conflict (saga, key) do update set steps = s.steps
+    returning s.* into locked;
+    return locked;
+end
+$$;
+grant execute on routine mesh.lock_saga_row(text,text) to public;
+
+create or replace function mesh.save_sagas(tickets jsonb[], sagas json[]) returns void language plpgsql
+set search_path = pg_catalog, pg_temp set jit = off set plan_cache_mode = force_generic_plan
+set enable_seqscan = off set enable_hashjoin = off set enable_mergejoin = off as $$
+declare
+    problem text;
+begin
+    with step as materialized (
+        select ticket, saga_left is not null as has_run, n.state as new_state, n.version as new_version, n.ended, s.*
+        from unnest(tickets, sagas) as _ (ticket, saga_left)
+        left join json_to_record(saga_left) as n (key text, state json, version integer, ended boolean) on true
+        left join lateral (select * from mesh.saga_state s
+                           where s.saga = ticket #>> '{step,saga}'
+                             and s.key = (select coalesce(n.key, mesh.saga_key(ticket #>> '{step,saga}', ticket #>> '{step,key}')))
+                           offset 0) s on true
+        where ticket ? 'step'
+    ), recorded as (
+        insert into mesh.saga_step (saga, subscriber, event_id, key, state, version, steps)
+        select saga, ticket ->> 'subscriber', (ticket ->> 'occurrence')::uuid, key, state, version, steps from step where has_run
+        on conflict do nothing
+    ), cancelled as (
+        delete from mesh.scheduled s using step
+        where step.ended and step.quiet_from is null and s.partition_key = any (mesh.spellings(step.key) || (ticket #>> '{step,key}'))
+          and ticket #> '{step,subscribers}' ? split_part(split_part(s.emitter, '@', 1), '/', 2) and s.cause_id <> (ticket ->> 'id')::uuid
+        returning s.id
+    ), saved as (
+        update mesh.saga_state s
+        set state = new_state, version = new_version, steps = s.steps + 1,
+            quiet_from = case when ended then greatest(now(), (
+                select max(due_at) from mesh.scheduled
+                where partition_key = any (mesh.spellings(s.key)) and id not in (select id from cancelled))) end,
+            keyed_by_field = case when ended then array(select jsonb_array_elements_text(ticket #> '{step,keyed_by_field}')) end
+        from step where (s.saga, s.key) = (step.saga, step.key) and new_state is not null
+    ), blank as (
+        delete from mesh.saga_state s using step
+        where (s.saga, s.key) = (step.saga, step.key) and step.state is null and new_state is null
+    )
+    select format('saga %s, key %s: the step has left no state, and one is stored', saga, key) into problem
+    from step where has_run and new_state is null and state is not null limit 1;
+    if found then
+        perform mesh.refuse(problem);
+    end if;
 end
 $$;
 
@@ -1204,48 +1786,51 @@ end
 $$;
 comment on function mesh.stage_effects is 'Stages the effects of all members of a batch, in their order';
 
-create or replace function mesh.claim_key(operation text, header text, fingerprint bytea, out key text, out digest text, out answer text)
-language sql set search_path = pg_catalog, pg_temp as $$
-    select * from mesh.claim_scoped_key(operation, header, fingerprint, null, null)
-$$;
-comment on function mesh.claim_key is 'Unused, except by a request that is running during the upgrade from 0.5.0';
-
-create or replace function mesh.look_up(event_ids uuid[], subscribers text[], keys text[])
-returns table (is_settled boolean, has_dead_letter boolean, is_rebuilding boolean, server text) language plpgsql volatile
-set search_path = pg_catalog, pg_temp set jit = off set plan_cache_mode = force_generic_plan set enable_seqscan = off as $$
+create or replace function mesh.event_problem(ticket jsonb, service text, event_type text, key text, body json, emitter text, revision integer)
+returns text language plpgsql stable as $$
 declare
-    rebuilding constant text[] := array(select subscriber from mesh.rebuild where state in ('resetting', 'feeding'));
+    domain    constant text := split_part(event_type, '.', 1);
+    -- The sidecar has checked the form of the types that a ticket lists. It is null if there is no list.
+    is_listed constant boolean := ticket -> 'publishes' ? event_type;
 begin
-    server := extract(epoch from pg_postmaster_start_time());
-    if cardinality(event_ids) = 1 then
-        -- A query that knows the id when it starts opens one partition of the inbox, and not all of them.
-        return query
-        select state.*, subscribers[1] = any (rebuilding), server from mesh.delivery_state(event_ids[1], subscribers[1], keys[1]) as state;
-    else
-        return query
-        select state.*, delivery.subscriber = any (rebuilding), server
-        from unnest(event_ids, subscribers, keys) with ordinality as delivery (event_id, subscriber, key, position),
-             mesh.delivery_state(delivery.event_id, delivery.subscriber, delivery.key) as state
-        order by delivery.position;
+    if service is null then
+        return 'this database belongs to no service yet: run `meshctl sidecar SERVICE migrate`';
+    elsif ticket = 'false' then
+        return 'mesh.claim has returned false in this transaction, so it must do nothing';
+    elsif ticket = '"batch"' then
+        return 'the transaction has several deliveries, so an event has no one cause: use mesh.apply';
+    elsif (is_listed or event_type collate "C" ~ '^[a-z][a-z0-9_]*[.][a-z][a-z0-9_]*[.]v[1-9][0-9]?[0-9]?$'
+                        and length(domain) <= 32 and length(split_part(event_type, '.', 2)) <= 32) is not true then
+        return format('the type %L is not of the form <domain>.<event>.v<major>', event_type);
+    elsif domain <> service then
+        return format('the service %s cannot publish an event of the domain %s', service, domain);
+    elsif not is_listed then
+        return format('%s is not in `publishes` of the subscriber %s', event_type, ticket ->> 'subscriber');
+    elsif not mesh.is_header_token(key) then
+        return format('bad key %L: it must be 1 to 128 visible ASCII characters without %% and "; '
+                      'key the event by a field that holds the id in hex, or its hash', left(key, 200));
+    elsif (emitter collate "C" ~ '^[!#$&-?A-~]+(@[!#$&-~]+)?$' and length(split_part(emitter, '@', 1)) <= 128
+           and length(emitter) - strpos(emitter, '@') <= 128) is not true then
+        return format('bad emitter %L: it must be NAME or NAME@BUILD in visible ASCII without %% and "', left(emitter, 200));
+    elsif (revision between 0 and 65535) is not true then
+        return format('bad revision %L: it must be 0 to 65535', revision);
+    elsif body is null then
+        return 'the body is not one JSON object';
+    elsif not mesh.is_plain_body(body) then
+        return mesh.body_problem(body);
     end if;
+    return null;
 end
 $$;
-comment on function mesh.look_up is 'Unused, except by the sidecars of 0.5.0 and earlier';
 
 create or replace function mesh.must_wait(subscriber text, key text, event_id uuid) returns setof boolean language sql stable as $$
     select true
-    where exists (select from mesh.rebuild r where r.subscriber = must_wait.subscriber and r.state in ('resetting', 'feeding'))
+    where exists (select from mesh.rebuild r
+                  where r.subscriber = must_wait.subscriber
+                    and (r.state in ('resetting', 'feeding') or mesh.has_one_snapshot() and mesh.is_being_rebuilt(r.subscriber)))
        or case when exists (select from mesh.dead_letter d where d.partition_key = key and d.discarded_at is null offset 0)
                then mesh.waits_or_overtakes(subscriber, key, event_id) end
 $$;
-
-create or replace function mesh.delivery_state(event_id uuid, subscriber text, key text)
-returns table (is_settled boolean, has_dead_letter boolean) language sql stable as $$
-    select (select i.no_effect is distinct from 'dead_letter' from mesh.inbox i
-            where i.event_id = delivery_state.event_id and i.subscriber = delivery_state.subscriber),
-           exists (select from mesh.blocked(subscriber, key, event_id))
-$$;
-comment on function mesh.delivery_state is 'Unused, except by the sidecars of 0.5.0 and earlier';
 
 create or replace function mesh.claim_state(event_id uuid, subscriber text, key text)
 returns table (is_settled boolean, is_claimed_alone boolean, content bigint, has_dead_letter boolean) language sql stable as $$
@@ -1255,3 +1840,9 @@ returns table (is_settled boolean, is_claimed_alone boolean, content bigint, has
                        where i.event_id = claim_state.event_id and i.subscriber = claim_state.subscriber offset 0) as claim on true
 $$;
 grant execute on routine mesh.claim_state(uuid,text,text) to public;
+
+create or replace function mesh.delivery_state(event_id uuid, subscriber text, key text)
+returns table (is_settled boolean, has_dead_letter boolean) language sql stable as $$
+    select is_settled, has_dead_letter from mesh.claim_state(event_id, subscriber, key)
+$$;
+comment on function mesh.delivery_state is 'Unused, except by a query that is running during the upgrade from 0.5.0';

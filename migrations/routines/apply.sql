@@ -1,7 +1,7 @@
 -- Ends a library's transaction, which `mesh.claim_all` or `mesh.claim_request` has begun. Each function that a library calls takes and
 -- returns text, so that every ORM calls it alike.
 
--- The general path of `mesh.apply`.
+-- The general path of `mesh.apply`. It returns null for a rehearsal, which its caller finishes.
 create or replace function mesh.apply_general(work text) returns text language plpgsql
 set search_path = pg_catalog, pg_temp set jit = off set plan_cache_mode = force_generic_plan as $$
 declare
@@ -40,7 +40,7 @@ begin
         if ticket ? 'redo' then
             perform mesh.finish_redo(ticket);
         elsif ticket ? 'rehearsal' then
-            return json_build_object('commit', false, 'answer', json_build_object('events', mesh.finish_rehearsal(ticket)));
+            return null;
         end if;
     end if;
     if 'false' <> any (tickets) then
@@ -130,6 +130,7 @@ begin
         raise exception 'mesh.apply_batch: call it once after mesh.claim_all or mesh.claim_requests, in the same transaction, with an '
                         'object for each member of the batch' using errcode = 'object_not_in_prerequisite_state';
     end if;
+    setting := mesh.confirm_plain_schema();
 
     effects := mesh.stage_effects(tickets, members);
     select bool_or(e.is_valid is not true or exists (select from mesh.held_event h where h.partition_key = e.key offset 0)) as is_refused,
@@ -190,12 +191,11 @@ as $$
       and strpos(o.headers, format('["ce-emitter","%s/%s"]', ticket ->> 'service', ticket ->> 'emitter')) > 0
 $$;
 
--- Runs the deferred constraints, as a commit would, and lists the events of the rehearsed delivery.
+-- Lists the events of the rehearsed delivery.
 create or replace function mesh.finish_rehearsal(ticket jsonb) returns json language plpgsql set search_path = pg_catalog, pg_temp as $$
 declare
     flow constant uuid := ticket ->> 'flow';
 begin
-    set constraints all immediate;
     return (
         select coalesce(json_agg(json_build_object(
                    'event_id', id, 'event_type', event_type, 'key', partition_key, 'body', convert_from(payload, 'UTF8'),

@@ -8,10 +8,28 @@
 -- inlines it. Call it only in order to claim: it marks the dead letters that the delivery overtakes.
 create or replace function mesh.must_wait(subscriber text, key text, event_id uuid) returns setof boolean language sql stable as $$
     select true
-    where exists (select from mesh.rebuild r where r.subscriber = must_wait.subscriber and r.state in ('resetting', 'feeding'))
+    where exists (select from mesh.rebuild r
+                  where r.subscriber = must_wait.subscriber
+                    and (r.state in ('resetting', 'feeding') or mesh.has_one_snapshot() and mesh.is_being_rebuilt(r.subscriber)))
        or case when exists (select from mesh.dead_letter d where d.partition_key = key and d.discarded_at is null offset 0)
                then mesh.waits_or_overtakes(subscriber, key, event_id) end
 $$;
+
+-- Ask it while or after writing to the inbox, because a rebuild waits only for the transactions that have done so.
+create or replace function mesh.is_being_rebuilt(name text) returns boolean language plpgsql set search_path = pg_catalog, pg_temp as $$
+begin
+    -- This writes nothing. It fails if a rebuild has begun since the snapshot, since every read model has its row from the start.
+    if mesh.has_one_snapshot() then
+        insert into mesh.rebuild select * from mesh.rebuild where subscriber = name on conflict do nothing;
+    end if;
+    return exists (select from mesh.rebuild where subscriber = name and state in ('resetting', 'feeding'));
+end
+$$;
+
+-- Whether the transaction runs above `read committed`, so that a statement after a lock misses what the lock's last holder has
+-- committed. An insert with `on conflict` does meet such a row, and then fails with a serialization failure.
+create or replace function mesh.has_one_snapshot() returns boolean language sql stable
+return current_setting('transaction_isolation') in ('repeatable read', 'serializable');
 
 -- The general path of `mesh.claim_all`.
 create or replace function mesh.claim_general(deliveries text) returns text language plpgsql
@@ -107,6 +125,8 @@ begin
             returning event_id
         )
         select array_agg(event_id) into claimed from inserted;
+        -- Fails if the snapshot hides a later run.
+        perform mesh.is_being_rebuilt(first_name);
     else
         -- In a fixed order, so that two transactions that claim the same deliveries cannot deadlock.
         with inserted as (
@@ -234,8 +254,7 @@ begin
     if not mesh.claim(delivery) then
         return false;
     end if;
-    -- Asked after writing to the inbox: a rebuild waits only for the transactions that have done so.
-    if exists (select from mesh.rebuild where subscriber = ticket ->> 'subscriber' and state in ('resetting', 'feeding')) then
+    if mesh.is_being_rebuilt(ticket ->> 'subscriber') then
         raise exception 'mesh.claim_all: a rebuild of % has begun', ticket ->> 'subscriber' using errcode = 'object_in_use';
     end if;
     return true;
@@ -321,3 +340,15 @@ returns table (is_settled boolean, is_claimed_alone boolean, content bigint, has
     left join lateral (select i.no_effect is distinct from 'dead_letter', i.is_claimed_alone, i.content from mesh.inbox i
                        where i.event_id = claim_state.event_id and i.subscriber = claim_state.subscriber offset 0) as claim on true
 $$;
+
+create or replace function mesh.look_up(event_ids uuid[], subscribers text[], keys text[])
+returns table (is_settled boolean, has_dead_letter boolean, is_rebuilding boolean, server text) language sql as $$
+    select is_settled, has_dead_letter, is_rebuilding, server from mesh.look_up_claims(event_ids, subscribers, keys)
+$$;
+comment on function mesh.look_up is 'Unused, except by the sidecar of 0.5.0';
+
+create or replace function mesh.delivery_state(event_id uuid, subscriber text, key text)
+returns table (is_settled boolean, has_dead_letter boolean) language sql stable as $$
+    select is_settled, has_dead_letter from mesh.claim_state(event_id, subscriber, key)
+$$;
+comment on function mesh.delivery_state is 'Unused, except by a query that is running during the upgrade from 0.5.0';

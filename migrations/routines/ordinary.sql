@@ -6,7 +6,7 @@
 -- to the same rows, settings and refusals.
 
 -- The claim of a library, which `mesh.apply` or `mesh.apply_batch` ends. Ordinary is the first attempt at one new delivery, whose key
--- is not blocked. For a step it also returns what `mesh.lock_saga` would, if it can.
+-- is not blocked. For a step it also returns what `mesh.lock_saga` would.
 create or replace function mesh.claim_all(deliveries text) returns text language plpgsql
 set search_path = pg_catalog, pg_temp set jit = off set plan_cache_mode = force_generic_plan set enable_seqscan = off as $$
 declare
@@ -42,31 +42,32 @@ end
 $$;
 comment on function mesh.claim_all is 'Claims the deliveries of one request of the sidecar, in the transaction of the caller';
 
--- Locks and returns the state of a step. It returns null if the key has upper-case letters, or is stored under another spelling. It
--- relies on the settings of `mesh.claim_all`.
+-- Locks and returns the state of a step. It relies on the settings of `mesh.claim_all`.
 create or replace function mesh.lock_ordinary(step jsonb) returns text language plpgsql as $$
 declare
-    saga_name constant text := step ->> 'saga';
-    own_key   constant text := step ->> 'key';
-    other_key text;
-    answer    text;
+    locked constant mesh.saga_state := mesh.lock_saga_row(step ->> 'saga', step ->> 'key');
 begin
-    if own_key is distinct from lower(own_key collate "C") then
-        return null;
-    elsif mesh.is_hyphenated_uuid(own_key) then
-        other_key := upper(own_key collate "C");
-        answer := pg_advisory_xact_lock(mesh.saga_lock(saga_name, own_key));
-    end if;
-    insert into mesh.saga_state as s (saga, key)
-    select saga_name, own_key where not exists (select from mesh.saga_state o where o.saga = saga_name and o.key = other_key)
-    on conflict (saga, key) do update set steps = s.steps
-    returning json_build_object('key', s.key, 'state', s.state, 'version', s.version) into answer;
-    return answer;
+    return json_build_object('key', locked.key, 'state', locked.state, 'version', locked.version);
 end
 $$;
 
+-- It has no settings of its own, because the deferred triggers of a rehearsal have to see the caller's, as they would at a commit.
+create or replace function mesh.apply(work text) returns text language plpgsql as $$
+declare
+    answer constant text := mesh.apply_ordinary(work);
+begin
+    if answer is not null then
+        return answer;
+    end if;
+    set constraints all immediate;
+    return pg_catalog.json_build_object('commit', false, 'answer', pg_catalog.json_build_object(
+        'events', mesh.finish_rehearsal(pg_catalog.current_setting('mesh.delivery')::pg_catalog.jsonb)));
+end
+$$;
+comment on function mesh.apply is 'Publishes, schedules and cancels for the claimed deliveries or request, and stores the reply';
+
 -- Ordinary is one delivery or one request, with at most one effect that `mesh.publish_ordinary` takes.
-create or replace function mesh.apply(work text) returns text language plpgsql
+create or replace function mesh.apply_ordinary(work text) returns text language plpgsql
 set search_path = pg_catalog, pg_temp set jit = off set plan_cache_mode = force_generic_plan as $$
 declare
     line    constant text := current_setting('mesh.delivery', true);
@@ -96,10 +97,9 @@ begin
     return mesh.apply_general(work);
 end
 $$;
-comment on function mesh.apply is 'Publishes, schedules and cancels for the claimed deliveries or request, and stores the reply';
 
 -- Publishes a valid event that has no context and one version, and returns its id. Otherwise it does nothing, and returns null. It
--- relies on the settings of `mesh.apply`.
+-- relies on the settings of `mesh.apply_ordinary`.
 create or replace function mesh.publish_ordinary(ticket jsonb, effect json) returns uuid language plpgsql as $$
 declare
     sent        constant mesh.sent_effect := json_populate_record(null::mesh.sent_effect,
@@ -159,7 +159,7 @@ create or replace function mesh.apply_step(work text, outcome text) returns text
 set search_path = pg_catalog, pg_temp set jit = off set plan_cache_mode = force_generic_plan set enable_seqscan = off as $$
 declare
     ticket      constant jsonb := nullif(current_setting('mesh.delivery', true), '');
-    applied     constant text := mesh.apply(work);
+    applied     constant text := mesh.apply_ordinary(work);
     saga_name   constant text := ticket #>> '{step,saga}';
     own_key     constant text := outcome::json ->> 'key';
     new_state   constant json := outcome::json -> 'state';
@@ -168,7 +168,7 @@ declare
     fields      text[];
 begin
     if has_ended then
-        perform from mesh.scheduled s where s.partition_key = any (mesh.spellings(own_key)) limit 1;
+        perform from mesh.scheduled s where s.partition_key = any (mesh.spellings(own_key) || (ticket #>> '{step,key}')) limit 1;
         is_ordinary := is_ordinary and not found;
         if ticket #> '{step,keyed_by_field}' = '[]' then
             fields := '{}';

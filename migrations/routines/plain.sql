@@ -10,7 +10,7 @@ declare
     reason      text;
 begin
     -- Such a snapshot would hide a migration from `mesh.confirm_plain_schema`, and one conflict would repeat all members.
-    if current_setting('transaction_isolation') in ('repeatable read', 'serializable') then
+    if mesh.has_one_snapshot() then
         return 'its isolation level is ' || current_setting('transaction_isolation');
     end if;
     if pg_my_temp_schema() <> 0 then
@@ -28,9 +28,9 @@ begin
         union all select xmin from pg_trigger where not tgisinternal
         union all select xmin from pg_attrdef
         union all select xmin from pg_constraint where contype = 'c'
-        union all select xmin from pg_type where typtype = 'd'
+        union all select xmin from pg_type where oid >= 16384 and typtype = 'd'
         union all select xmin from pg_policy
-        union all select xmin from pg_rewrite
+        union all select xmin from pg_rewrite where oid >= 16384
         union all select xmin from pg_foreign_table), 0);
     if fingerprint = current_setting('mesh.plain_schema', true) then
         return null;
@@ -71,7 +71,7 @@ begin
                 when p.prorettype = 'trigger'::regtype then case
                     when (e.extname in ('autoinc', 'insert_username', 'lo', 'moddatetime', 'refint', 'pg_cron')) is not true
                     then 'is a compiled trigger, which cannot be read' end
-                when e.oid is null and p.provolatile = 'v' and p.prokind = 'f' then 'is compiled code, which cannot be read' end
+                when e.oid is null and p.provolatile <> 'i' and p.prokind = 'f' then 'is compiled code, which cannot be read' end
             -- No plain statement can name it.
             when e.oid is not null and mesh.why_no_plain_words(p.proname) is not null then null
             when l.lanname not in ('sql', 'plpgsql') then format('is written in %s, which cannot be read', l.lanname)
@@ -81,7 +81,7 @@ begin
         -- A procedure needs `call`, and an event trigger a change of the schema. Neither is plain.
         where p.oid >= 16384 and p.pronamespace <> 'mesh'::regnamespace and p.prokind <> 'p' and p.prorettype <> 'event_trigger'::regtype
           and (p.prorettype <> 'trigger'::regtype or p.oid in (select tgfoid from pg_trigger where not tgisinternal))
-          and reason is not null
+          and not pg_is_other_temp_schema(p.pronamespace) and reason is not null
         limit 1);
 end
 $$;
@@ -92,7 +92,7 @@ begin
     return (
         with own as (
             select oid, relkind from pg_class
-            where oid >= 16384 and relnamespace <> 'mesh'::regnamespace and relkind in ('r', 'p', 'v', 'f')
+            where oid >= 16384 and relnamespace <> 'mesh'::regnamespace and relkind in ('r', 'p', 'v', 'f') and relpersistence <> 't'
         ), object (catalog, id, part, reason) as (
             select 'pg_trigger'::regclass, oid, 0,
                    case when tgdeferrable then 'waits for the commit'
@@ -135,12 +135,12 @@ declare
     -- What follows the word tells a command from a variable or a column of that name.
     command  constant text := substring(unquoted from
         E'(?:^|;|>>|\\m(?:begin|atomic|then|else|loop))\\s*\\m(alter|call|copy|create|deallocate|discard|do|drop|explain|listen|load|lock|'
-        'notify|prepare|refresh|reset|set|show|truncate|unlisten)\\M(?!\\s*(?:[:=.,)[]|(?:nothing|end|else|when)\\M))');
+        'notify|open|prepare|refresh|reset|set|show|truncate|unlisten)\\M(?!\\s*(?:[:=.,)[]|(?:nothing|end|else|when)\\M))');
 begin
     return case
         when unquoted ~ E'\\mexception\\s+when\\M' then 'can catch an error'
         when unquoted ~ E'\\mexecute\\M' then 'runs a query from a string'
-        when unquoted ~ E'\\m(ref)?cursor\\M' or command in ('set', 'reset', 'discard') then 'can change the session'
+        when unquoted ~ E'\\m(ref)?cursor\\M' or command in ('set', 'reset', 'discard', 'open') then 'can change the session'
         when command in ('notify', 'listen', 'unlisten') then 'waits for the commit'
         when command is not null then 'does more than read and write rows'
         when unquoted ~ E'[$]([^[:space:]$0-9][^[:space:]$]*)?[$]' or strpos(body, E'\\''') > 0 or body ~ format('/[*]%s/[*]', inside)

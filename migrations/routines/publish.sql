@@ -65,7 +65,7 @@ declare
 begin
     -- Above read committed, a key cannot be locked once another transaction has published under it since the snapshot. PostgreSQL's
     -- error names neither the key nor the remedy. Catching it takes a subtransaction, which read committed is spared.
-    if current_setting('transaction_isolation') in ('repeatable read', 'serializable') then
+    if mesh.has_one_snapshot() then
         begin
             for locking in select distinct e.key from unnest(events) e order by e.key loop
                 insert into mesh.key_version as k (partition_key, version) values (locking, 0)

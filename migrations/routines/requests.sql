@@ -18,7 +18,7 @@ begin
     end if;
     sent := json_populate_record(null::mesh.sent_request, request::json);
     if service is null then
-        perform mesh.refuse('this database belongs to no service yet: run `meshctl relay SERVICE migrate`');
+        perform mesh.refuse('this database belongs to no service yet: run `meshctl sidecar SERVICE migrate`');
     elsif sent.operation is null or sent.rerun is not null and mesh.parse_uuid(sent.rerun) is null then
         raise exception 'mesh.claim_request: pass a JSON object with `operation`, and `rerun` only as the sidecar has posted it'
             using errcode = 'invalid_parameter_value';
@@ -202,7 +202,25 @@ begin
     end if;
     if found then
         answer := mesh.stored_answer(stored, fingerprint, digest, credentials);
+    elsif mesh.has_one_snapshot() then
+        perform mesh.confirm_new_key(operation, key, scope);
     end if;
+end
+$$;
+
+-- Fails with a serialization failure if a key was stored between the transaction's snapshot and its lock on the key. The next run then
+-- gets the stored reply. See `mesh.has_one_snapshot`.
+create or replace function mesh.confirm_new_key(operation text, key text, scope text) returns void language plpgsql
+set search_path = pg_catalog, pg_temp as $$
+#variable_conflict use_variable
+begin
+    insert into mesh.idempotency (operation, key, scope, fingerprint, root_id, status, headers, body)
+    select operation, key, owner, '', gen_random_uuid(), 200, '[]', '' from unnest(array['', coalesce(scope, '')]) as owner
+    on conflict do nothing;
+    raise no_data_found;
+exception when no_data_found then
+    -- The error has taken the rows back, so that no other caller of the key waits for them.
+    return;
 end
 $$;
 
@@ -368,3 +386,9 @@ begin
     on conflict do nothing;
 end
 $$;
+
+create or replace function mesh.claim_key(operation text, header text, fingerprint bytea, out key text, out digest text, out answer text)
+language sql set search_path = pg_catalog, pg_temp as $$
+    select * from mesh.claim_scoped_key(operation, header, fingerprint, null, null)
+$$;
+comment on function mesh.claim_key is 'Unused, except by a request that is running during the upgrade from 0.5.0';

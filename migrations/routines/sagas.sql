@@ -11,37 +11,71 @@ end
 $$;
 comment on function mesh.lock_saga is 'Locks and returns the state of the claimed step';
 
--- Locks and returns the states in the order of the tickets, with null for a delivery that is not claimed. A missing row is created,
--- because `for update` would not make two first steps wait for each other.
-create or replace function mesh.lock_sagas(tickets jsonb[]) returns json language plpgsql
-set search_path = pg_catalog, pg_temp set jit = off set plan_cache_mode = force_generic_plan set enable_seqscan = off as $$
+-- Locks and returns the states in the order of the tickets, with null for a delivery that is not claimed. All are steps of one saga.
+create or replace function mesh.lock_sagas(tickets jsonb[]) returns json language plpgsql set search_path = pg_catalog, pg_temp as $$
 declare
-    sagas  text[];
-    keys   text[];
-    locked text[];
-    states json[];
-    sorted json[] := '{}';
+    saga   text;
+    keys   text[] := '{}';
+    taken  text[] := '{}';
+    states json[] := '{}';
+    locked record;
 begin
     for place in 1 .. coalesce(cardinality(tickets), 0) loop
-        sagas[place] := tickets[place] -> 'step' ->> 'saga';
+        saga := coalesce(saga, tickets[place] -> 'step' ->> 'saga');
         keys[place] := tickets[place] -> 'step' ->> 'key';
+        states[place] := null;
     end loop;
-    -- Two first steps that spell a UUID differently would otherwise create a row each.
-    perform pg_advisory_xact_lock(mesh.saga_lock(saga, key))
-    from (select saga, lower(key) from unnest(sagas, keys) as step (saga, key)
-          where mesh.is_hyphenated_uuid(key) order by 1, 2) as _ (saga, key);
-    keys := array(select coalesce((select * from mesh.stored_saga_key(saga, key)), key) from unnest(sagas, keys) as step (saga, key));
-    with upserted as (
-        insert into mesh.saga_state as s (saga, key)
-        select saga, key from unnest(sagas, keys) as step (saga, key) where key is not null order by key
-        on conflict (saga, key) do update set steps = s.steps
-        returning s.key, json_build_object('key', s.key, 'state', s.state, 'version', s.version) as state
-    )
-    select array_agg(key), array_agg(state) into locked, states from upserted;
-    for place in 1 .. cardinality(keys) loop
-        sorted[place] := states[array_position(locked, keys[place])];
+    for locked in select * from mesh.lock_saga_rows(saga, keys) loop
+        if locked.key = any (taken) then
+            raise cardinality_violation using message = format('saga %s, key %s: a batch has two steps for this state', saga, locked.key);
+        end if;
+        taken := array_append(taken, locked.key);
+        states[locked.place] := json_build_object('key', locked.key, 'state', locked.state, 'version', locked.version);
     end loop;
-    return array_to_json(sorted);
+    return array_to_json(states);
+end
+$$;
+
+-- Locks a state for each of `keys` that is not null. `place` is the key's position. The fixed order keeps two batches from deadlocking.
+create or replace function mesh.lock_saga_rows(saga text, keys text[])
+returns table (place integer, key text, state json, version integer, steps bigint) language plpgsql
+set search_path = pg_catalog, pg_temp set jit = off set plan_cache_mode = force_generic_plan set enable_seqscan = off as $$
+begin
+    return query
+    select asked.place::integer, locked.key, locked.state, locked.version, locked.steps
+    from (select * from unnest(keys) with ordinality as k (key, place) where k.key is not null
+          order by lower(k.key collate "C"), k.key collate "C" offset 0) as asked,
+         mesh.lock_saga_row(saga, asked.key) as locked;
+end
+$$;
+
+-- Every step locks its state here, in every language. A missing row is created, because `for update` would not make two first steps
+-- wait for each other. It relies on the settings of `mesh.lock_saga_rows` or `mesh.claim_all`.
+create or replace function mesh.lock_saga_row(saga_name text, asked text) returns mesh.saga_state language plpgsql as $$
+declare
+    spellings constant text[] := mesh.spellings(asked);
+    own_key   text := asked;
+    locked    mesh.saga_state;
+    nothing   text;
+begin
+    if cardinality(spellings) > 1 then
+        -- Two first steps that spell a UUID differently would otherwise create a row each.
+        nothing := pg_advisory_xact_lock(mesh.saga_lock(saga_name, spellings[2]));
+        select s.key into own_key from mesh.saga_state s where s.saga = saga_name and s.key = any (spellings)
+        order by s.key <> asked limit 1;
+        if not found then
+            -- No other spelling would find a key in mixed case.
+            own_key := case when asked = spellings[3] then asked else spellings[2] end;
+            if mesh.has_one_snapshot() then
+                insert into mesh.saga_state (saga, key) select saga_name, unnest(spellings) on conflict do nothing;
+                delete from mesh.saga_state s where s.saga = saga_name and s.key = any (spellings);
+            end if;
+        end if;
+    end if;
+    insert into mesh.saga_state as s (saga, key) values (saga_name, own_key)
+    on conflict (saga, key) do update set steps = s.steps
+    returning s.* into locked;
+    return locked;
 end
 $$;
 
@@ -83,14 +117,15 @@ begin
         on conflict do nothing
     ), cancelled as (
         delete from mesh.scheduled s using step
-        where step.ended and step.quiet_from is null and s.partition_key = any (mesh.spellings(step.key))
+        where step.ended and step.quiet_from is null and s.partition_key = any (mesh.spellings(step.key) || (ticket #>> '{step,key}'))
           and ticket #> '{step,subscribers}' ? split_part(split_part(s.emitter, '@', 1), '/', 2) and s.cause_id <> (ticket ->> 'id')::uuid
         returning s.id
     ), saved as (
         update mesh.saga_state s
         set state = new_state, version = new_version, steps = s.steps + 1,
             quiet_from = case when ended then greatest(now(), (
-                select max(due_at) from mesh.scheduled where partition_key = s.key and id not in (select id from cancelled))) end,
+                select max(due_at) from mesh.scheduled
+                where partition_key = any (mesh.spellings(s.key)) and id not in (select id from cancelled))) end,
             keyed_by_field = case when ended then array(select jsonb_array_elements_text(ticket #> '{step,keyed_by_field}')) end
         from step where (s.saga, s.key) = (step.saga, step.key) and new_state is not null
     ), blank as (
@@ -126,7 +161,7 @@ begin
 end
 $$;
 
--- The key under which a saga's state is stored, which has the spelling of its first event.
+-- The key under which a saga's state is stored, which is in upper case only if that of its first event was.
 create or replace function mesh.saga_key(saga text, key text) returns text language plpgsql stable
 set search_path = pg_catalog, pg_temp set jit = off set plan_cache_mode = force_generic_plan set enable_seqscan = off as $$
 begin

@@ -16,7 +16,7 @@ declare
     is_listed constant boolean := ticket -> 'publishes' ? event_type;
 begin
     if service is null then
-        return 'this database belongs to no service yet: run `meshctl relay SERVICE migrate`';
+        return 'this database belongs to no service yet: run `meshctl sidecar SERVICE migrate`';
     elsif ticket = 'false' then
         return 'mesh.claim has returned false in this transaction, so it must do nothing';
     elsif ticket = '"batch"' then
