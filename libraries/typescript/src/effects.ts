@@ -63,8 +63,8 @@ export interface Effects<Declared extends AnyEvent = never> extends Publishing<D
 /** A handler's transaction. */
 export interface Tx<Db, Declared extends AnyEvent = never> extends Effects<Declared> {
   /**
-   * The ORM's own transaction. The library commits it, so neither commit nor roll back yourself. A query on any other
-   * client is outside the transaction.
+   * The ORM's own transaction. The library commits it, so neither commit nor roll back yourself. The pool or client
+   * that you have given to `service` joins this transaction, except in `outsideTransaction`. Any other is outside it.
    *
    * Await every query. Once the handler has returned or thrown, `db` and everything made from it refuse further use. So
    * when one branch of a `Promise.all` fails, the other branches commit nothing.

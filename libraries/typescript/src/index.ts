@@ -24,6 +24,7 @@ export type { Publisher } from "./publisher.ts";
 export type { Redoable } from "./redo.ts";
 export type { ServiceOptions, TableOptions } from "./registry.ts";
 export { Problem, Reply } from "./reply.ts";
+export { outsideTransaction } from "./running.ts";
 export type { Saga, StepOptions } from "./saga.ts";
 export { personal } from "./schema.ts";
 export { service, type CronOptions, type Service } from "./service.ts";

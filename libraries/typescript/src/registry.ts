@@ -20,6 +20,9 @@ export interface ServiceOptions<Db> {
    * `postgres`. The library calls the function at the first use, with `MESH_DATABASE_URL`. A `TestBed` calls it with
    * the test's database.
    *
+   * Inside a handler, the adapter's pool or client joins the transaction of `tx.db`. See `outsideTransaction` for a
+   * second connection.
+   *
    * The library watches the adapter's pool, and opens one more connection for its health check:
    *
    * - If a connection breaks, or the server is read-only or out of resources, the library reports an outage. An outage
@@ -37,7 +40,8 @@ export interface ServiceOptions<Db> {
    *
    * With Prisma 6's Rust engine, another driver for Prisma, or a `Database` that you write, the library cannot reach
    * the connection. It still tells outages from failures. But it notices neither silence nor savepoints, and it is up
-   * to the adapter to refuse queries after the handler has ended. Handlers share no transactions there.
+   * to the adapter to refuse queries after the handler has ended. Handlers share no transactions there, and your
+   * client does not join theirs. Prisma's then refuses a handler's write outside of `tx.db`.
    */
   db?: Database<Db> | ((url: string) => Database<Db>);
   /**

@@ -95,7 +95,7 @@ export interface SubscriberOptions<Db, Declared extends AnyEvent = never> extend
    * A subscriber runs alone for good if its code could notice a batch. The service's log and `meshctl subscribers list`
    * then say why:
    *
-   * - One of its statements or the schema is not plain, as that guide defines it.
+   * - One of its statements or the schema is not plain, as the manual's page on plain work defines it.
    * - You have written the adapter's `transaction`, or replaced that of the ORM or the pool's `connect`.
    * - A listener of the pool's `acquire` or `release` has a parameter, and so may act on the connection.
    * - Middleware puts an object into an `AsyncLocalStorage`. Mount `{ only: "sidecar" }` before it.

@@ -1,13 +1,12 @@
 // Gives a handler its transaction, for as long as it runs.
 
-import { AsyncLocalStorage } from "node:async_hooks";
-
+import { Guests } from "./connection/guests.ts";
 import { followSavepoints } from "./connection/savepoints.ts";
-import { sessionOf } from "./connection/session.ts";
-import { processWide } from "./copies.ts";
+import { sessionOf, type Session } from "./connection/session.ts";
 import { call, type Database } from "./database.ts";
 import { recorder, type Context, type Effect, type Emitter, type RequestTx } from "./effects.ts";
 import type { AnyEvent } from "./event.ts";
+import { running, type Running } from "./running.ts";
 
 /** An open transaction. */
 export interface Open<Db> {
@@ -33,39 +32,40 @@ interface Ran<Result> {
 
 type Handle<Db, Result> = (tx: RequestTx<Db, AnyEvent>) => Result | Promise<Result>;
 
-const running = processWide("running", new AsyncLocalStorage<{ service: string; open: Open<unknown> | undefined }>());
-
 /** The transaction of the service's handler from which this is called, if that is still running. */
 export function currentTransaction(service: string): Open<unknown> | undefined {
   const current = running.getStore();
-  return current?.service === service ? current.open : undefined;
+  return current?.service === service ? (current.open as Open<unknown> | undefined) : undefined;
 }
 
-async function enter<Db, Result>(
-  service: string,
-  open: Open<Db>,
-  work: () => Result | Promise<Result>,
-): Promise<Result> {
-  const current = { service, open: open as Open<unknown> | undefined };
+async function enter<Result>(current: Running, work: () => Result | Promise<Result>): Promise<Result> {
   try {
-    return await running.run(current, work);
+    // An ORM sends its statement only when it is awaited.
+    return await running.run(current, async () => await work());
   } finally {
     current.open = undefined;
   }
 }
 
-/** Runs `work` with a `db` that ends with it. The `db` of an application's own adapter is passed on as it is. */
-function lend<Db, Result>(db: Db, work: (db: Db) => Promise<Result>): Promise<Result> {
-  return sessionOf(db)?.lend(work) ?? work(db);
-}
-
-/** Runs a hook that has a `db` and no effects. */
+/**
+ * Runs a hook that has a `db` and no effects. That `db` ends with the hook, and the application's pool joins it. The
+ * `db` of an application's own adapter is passed on as it is.
+ */
 export function runHook<Db, Result>(
   { database, db }: Open<Db>,
   service: string,
   hook: (db: Db) => Result | Promise<Result>,
 ): Promise<Result> {
-  return lend(db, (lent) => enter(service, { database, db: lent }, () => hook(lent)));
+  const run = (db: Db, guests?: Guests) => {
+    const open: Open<Db> = { database, db };
+    return enter({ service, open, guests }, () => hook(db));
+  };
+  const session = sessionOf(db);
+  if (!session) return run(db);
+  return session.lend((lent, client) => {
+    const guests = new Guests(session as Session<unknown>, client);
+    return guests.host(() => run(lent, guests));
+  });
 }
 
 /** Runs a handler with its `tx`, and returns its result and the effects for `mesh.apply`. */
@@ -87,7 +87,8 @@ export function runPublisher<Db, Result>(
   context: Context,
   handle: Handle<Db, Result>,
 ): Promise<Ran<Result>> {
-  return runWithEffects(claim, emitter, context, (tx) => enter(emitter.service, claim, () => handle(tx)));
+  const current = { service: emitter.service, open: claim, guests: running.getStore()?.guests };
+  return runWithEffects(claim, emitter, context, (tx) => enter(current, () => handle(tx)));
 }
 
 async function runWithEffects<Db, Result>(

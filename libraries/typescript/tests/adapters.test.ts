@@ -157,7 +157,7 @@ await each("no write commits after a failed branch, or after the handler's own r
   assert.deepEqual(await committed(), { rows: [], events: [] });
 });
 
-await test("a handler reads through a cursor and writes with COPY, alone and in a batch", async (t) => {
+await test("a handler reads through a cursor and writes with COPY, and runs alone for that", async (t) => {
   const { name, deliverTo, committed } = benches[0] as (typeof benches)[number];
   const copy: Handler = async (tx) => {
     const db = tx.db as pg.ClientBase;
@@ -168,8 +168,8 @@ await test("a handler reads through a cursor and writes with COPY, alone and in 
   };
   t.after(stopClock());
   assert.equal((await deliverTo("hurry", copy)).status, 200);
-  assert.equal((await deliverTo("hurry", copy, copy)).body.handler_ms.length, 2);
-  assert.deepEqual((await committed()).rows, ["1", "1", "1", "2", "2", "2"]);
+  assert.match((await deliverTo("hurry", copy, copy)).body.runs_alone, /COPY, a cursor/);
+  assert.deepEqual((await committed()).rows, ["1", "2"]);
 });
 
 await each("events follow their savepoint, in a handler and in a publisher", async (bench) => {

@@ -31,8 +31,7 @@ stopClock(() => now);
 
 const server = await startServer();
 const direct = new pg.Pool({ connectionString: server.url });
-await direct.query(`create table note (id text, xid text default pg_current_xact_id(),
-                                       zone text default current_setting('timezone'))`);
+await direct.query("create table note (id text)");
 const connecting = Object.entries(ORMS).map(async ([name, open]) => [
   name,
   await open({ connectionString: server.url }),
@@ -45,7 +44,7 @@ const column = async (text: string, ...values: unknown[]) =>
   (await direct.query({ text, values, rowMode: "array" })).rows.map(([value]) => value);
 /** For each id, the first of the ids whose row the same transaction has written. An id has as many entries as rows. */
 async function transactions(ids: string[]) {
-  const xids = await column("select xid from note where id = any ($1) order by array_position($1, id)", ids);
+  const xids = await column("select xmin::text from note where id = any ($1) order by array_position($1, id)", ids);
   return xids.map((xid) => xids.indexOf(xid));
 }
 
@@ -53,11 +52,11 @@ async function transactions(ids: string[]) {
 function bench({ database, statement }: Orm<unknown>, changes: Partial<Database<unknown>> = {}) {
   const [calls, logged, special] = [[] as string[], [] as string[], new Map<string, Handler>()];
   const query: Database<unknown>["query"] = (db, text, values) => {
-    calls.push(`${/mesh\.(\w+)/.exec(text)?.[1]}${text.includes("begin_batch") ? ` ${values[0]}` : ""}`);
+    calls.push(String(/mesh\.(\w+)/.exec(text)?.[1]));
     return database.query(db, text, values);
   };
   const log = (message: string, error: unknown) => logged.push(`${message} ${error}`);
-  const mesh = service("shop", { db: { ...database, query, ...changes }, batch: 256, log });
+  const mesh = service("shop", { db: { ...database, query, ...changes }, log });
   const handle = async (tx: Tx<unknown, typeof Done>, { id }: { id: string }) => {
     await statement(tx.db, `insert into note values ('${id}')`);
     tx.publish(Done, { id });
@@ -98,63 +97,64 @@ for (const [name, orm] of Object.entries(orms)) {
       all.map((id) => ({ id, user: id, tenant: id })),
     );
     assert.deepEqual(await transactions(all), [0, 0, 0, 0, 0]);
-    assert.deepEqual(calls.slice(4), ["claim_requests", "begin_batch true", "apply_batch"]);
+    assert.deepEqual(calls.slice(4), ["claim_requests", "begin_batch", "apply_batch"]);
     const own = `select count(*) from mesh.outbox
                  where partition_key = any ($1) and strpos(headers, '"ce-ctxtenant","' || partition_key) > 0`;
     assert.deepEqual(await column(own, all), ["5"]);
   });
 
-  await test(`${name}: a handler's setting does not reach the next handler, also after plain batches`, async () => {
-    const { calls, special, deliver } = bench(orm);
-    const moving = (text: string) => {
-      const all = ids(3);
-      special.set(all[0] as string, ({ db }) => orm.statement(db, text));
-      return all;
-    };
-    const [set, configured] = [moving("set local timezone = -9"), moving("select set_config('timezone', '-9', true)")];
-    const handled = [];
-    for (const all of [set, ids(3), ids(3), configured, configured, ids(3), ids(3)]) {
-      handled.push((await deliver("work", all)).body.handler_ms.length);
-    }
-    assert.deepEqual(handled, [3, 3, 3, 0, 3, 3, 3]);
-    assert.deepEqual(await column("select count(distinct zone) from note"), ["1"]);
-    const plain = (asks: boolean) => ["claim_all", `begin_batch ${asks}`, "apply_batch"];
-    const reset = plain(true).toSpliced(2, 0, "reset_session", "batch_room");
-    const failed = plain(false).slice(0, 2);
-    assert.deepEqual(calls, [reset, plain(true), plain(false), failed, reset, plain(true), plain(true)].flat());
+  await test(`${name}: a statement that is not plain is not sent among others, and its part stays alone`, async () => {
+    const { calls, logged, special, deliver } = bench(orm);
+    const all = ids(3);
+    // A sequence shows a statement that was rolled back.
+    await direct.query(`create sequence sent_by_${name}`);
+    const text = `select set_config('timezone', '-9', true), nextval('sent_by_${name}')`;
+    special.set(all[1] as string, ({ db }) => orm.statement(db, text).then(Boolean, Boolean));
+    const refusal = { handler_ms: [], runs_alone: "it has a statement that can change the session" };
+    for (const list of [all, ids(3)]) assert.deepEqual((await deliver("work", list)).body, refusal);
+    assert.deepEqual(calls, ["claim_all", "begin_batch"]);
+    assert.deepEqual(logged, [`shop: work runs alone from now on: ${refusal.runs_alone}`]);
+    assert.deepEqual(await column(`select is_called from sent_by_${name}`), [false]);
+    for (const id of all) assert.equal((await deliver("work", [id])).status, 200);
+    assert.deepEqual(await transactions(all), [0, 1, 2]);
+    assert.equal((await deliver("step", ids(3))).body.handler_ms.length, 3);
+  });
+
+  await test(`${name}: a nested transaction keeps its batch, and opens no subtransaction`, async () => {
+    const { special, deliver } = bench(orm);
+    const all = ids(3);
+    const nested: Handler = ({ db }, id) =>
+      orm.savepoint(db, async (inner) => orm.statement(inner, `insert into note values ('${id}')`));
+    for (const id of all) special.set(id, nested);
+    await deliver("work", all);
+    assert.deepEqual(await transactions(all), [0, 0, 0, 0, 0, 0]);
   });
 }
 
-await test("the session is reset after whatever the library cannot see", async () => {
-  const resets = async ({ calls, deliver }: ReturnType<typeof bench>, all = ids(2)) => {
-    assert.equal((await deliver("work", all)).status, 200);
-    return calls.filter((name) => name === "reset_session").length;
-  };
-  const [raw, all] = [bench(orms.pg), ids(2)];
-  raw.special.set(all[0] as string, ({ db }) => (db as pg.Client).connection);
-  assert.equal(await resets(raw, all), 1);
-
-  await direct.query("create function one() returns int language sql return 1");
-  assert.equal(await resets(bench(orms.pg)).finally(() => direct.query("drop function one")), 2);
+await test("a handler that takes the insides of its connection runs alone", async () => {
+  const { special, deliver } = bench(orms.pg);
+  const all = ids(2);
+  special.set(all[0] as string, ({ db }) => (db as pg.Client).connection);
+  assert.match((await deliver("work", all)).body.runs_alone, /insides of its connection/);
 });
 
 await test("a listener of the pool ends batches if it can get the connection", async (t) => {
   const pool = new pg.Pool({ connectionString: server.url });
   t.after(() => pool.end());
-  const { deliver } = bench(ORMS.pg(pool));
+  const orm = ORMS.pg(pool);
   const hook = (client: unknown) => client;
   const gauges = [() => pool.idleCount, new Function("return this.idleCount")];
   const hooks = [hook, hook.bind(null), (...args: unknown[]) => args, (client = {}) => client];
   const shared = [];
   for (const listener of [...gauges, ...hooks, new Function("return arguments[0]")] as (() => void)[]) {
     pool.on("acquire", listener);
-    shared.push((await deliver("work", ids(2))).body.handler_ms.length);
+    shared.push((await bench(orm).deliver("work", ids(2))).body.handler_ms.length);
     pool.off("acquire", listener);
   }
   assert.deepEqual(shared, [2, 2, 0, 0, 0, 0, 0]);
 });
 
-await test("the log has each lasting reason to run alone once for each part, and no passing one", async (t) => {
+await test("the log has each part's first lasting reason to run alone, and no passing one", async (t) => {
   const pool = new pg.Pool({ connectionString: server.url });
   t.after(() => pool.end());
   const [{ logged, special, post, deliver }, failing] = [bench(ORMS.pg(pool)), ids(2)];
@@ -169,26 +169,8 @@ await test("the log has each lasting reason to run alone once for each part, and
     [
       ["post-shared", "release"],
       ["work", "AsyncLocalStorage"],
-      ["work", "release"],
     ],
   );
-});
-
-await test("a batch ends before it has more subtransactions than PostgreSQL caches", async () => {
-  const insert = (id: string) => `insert into note values ('${id}')`;
-  const block = (id: string) => `begin ${insert(id)}; exception when others then null; end;`;
-  const handlers: Handler[] = [
-    ({ db }, id) => orms.pg.savepoint(db, async (inner) => orms.pg.statement(inner, insert(id))),
-    ({ db }, id) => orms.pg.statement(db, `do $$ begin ${block(id).repeat(3)} end $$`),
-  ];
-  for (const handler of handlers) {
-    const { special, deliver } = bench(orms.pg);
-    const all = ids(70);
-    for (const id of all) special.set(id, handler);
-    const { body } = await deliver("work", all, 50);
-    const [count] = await column("select count(distinct xmin::text)::int - 1 from note where id = any ($1)", all);
-    assert.ok(body.handler_ms.length > 1 && count <= 64, `${body.handler_ms.length} handlers have made ${count}`);
-  }
 });
 
 await test("a key that is repeated in a batch or after it has one effect", async () => {
@@ -249,7 +231,7 @@ await test("steps come in lists, with a transaction or pure", async () => {
   const [{ mesh, saga, calls, deliver }, all] = [bench(orms.pg), ids(3)];
   assert.deepEqual((await deliver("step", all.slice(0, 1))).body, { handler_ms: [0] });
   assert.equal((await deliver("step", all)).status, 200);
-  assert.deepEqual(calls.slice(4), ["claim_all", "begin_batch true", "apply_batch"]);
+  assert.deepEqual(calls.slice(4), ["claim_all", "begin_batch", "apply_batch"]);
   assert.deepEqual(await transactions(all), [0, 1, 1]);
   for (const id of all) assert.deepEqual(await saga.read(id), { runs: 1 });
 

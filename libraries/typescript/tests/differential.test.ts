@@ -12,7 +12,8 @@ import { Sharing } from "../src/batch/sharing.ts";
 import type { Emitter } from "../src/effects.ts";
 import { event, service } from "../src/index.ts";
 import { withTicket } from "../src/testing/ticket.ts";
-import { HARMLESS, note, Noted, TABLES, TROUBLESOME, type Habit, type Scene } from "./habits.ts";
+import { clearOrphans, HARMLESS, leaveOrphan, note, Noted, TABLES, TRIGGERS } from "./habits.ts";
+import { TROUBLESOME, UNSHAREABLE, type Habit, type Scene } from "./habits.ts";
 import { posted, random, send } from "./harness.ts";
 import { ORMS, type Orm } from "./orms.ts";
 import { startServer } from "./server.ts";
@@ -99,8 +100,10 @@ function sendAll({ kind, hasMiddleware }: Plan, { mesh }: ReturnType<typeof decl
     if (ofList) assert.equal(ofList.status, 200, "a list decides no failure");
     if (body.index < ofList?.body.handler_ms.length) return [200];
     const attempts: number[] = [];
-    do attempts.push((await deliver([body], attempts.length + 1)).status);
-    while (attempts.at(-1) === 500 && attempts.length < ATTEMPTS);
+    do {
+      const { status, headers } = await deliver([body], attempts.length + 1);
+      if (!headers["mesh-conflict"]) attempts.push(status);
+    } while ((attempts.at(-1) ?? 500) === 500 && attempts.length < ATTEMPTS);
     return attempts;
   });
 }
@@ -114,6 +117,8 @@ async function stored(ids: string[]) {
     from unnest($1::text[]) as member`;
   return (await direct.query(text, [ids])).rows;
 }
+
+const SHARED = "select from note where id = any ($1) group by xmin::text having count(distinct id) > 1";
 
 async function play(plan: Plan, batch: number) {
   const ids = plan.habits.map(() => randomUUID());
@@ -131,9 +136,7 @@ async function play(plan: Plan, batch: number) {
 
   const answers = await Promise.all(answering);
   const hookCalls = plan.hookCalls?.splice(0).sort();
-  const shared = await direct.query("select from note where id = any ($1) group by xid having count(distinct id) > 1", [
-    ids,
-  ]);
+  const shared = await direct.query(SHARED, [ids]);
   return {
     left: {
       answers,
@@ -142,16 +145,26 @@ async function play(plan: Plan, batch: number) {
       hookCalls,
     },
     hasShared: shared.rowCount !== 0,
+    staysAlone: declared.logged.some((line) => line.includes("runs alone")),
   };
 }
 
-/** Returns whether members have shared a transaction that was committed. */
-async function assertSame(plan: Plan): Promise<boolean> {
+/** Returns the run in which the members came together. */
+async function assertSame(plan: Plan) {
   const alone = await play(plan, 1);
   const together = await play(plan, MEMBERS);
   assert.ok(alone.left.stored[0].rows.length > 0 && !alone.hasShared, "the first member succeeds alone");
   assert.deepEqual(together.left, alone.left);
-  return together.hasShared;
+  return together;
+}
+
+/** A stall can end any batch, before or after it has shown a lasting reason. So the plan is repeated. */
+async function assertSameUntil(t: TestContext, seen: "hasShared" | "staysAlone", plan: Plan) {
+  for (;;) {
+    const together = await assertSame(plan);
+    assert.ok(!together[seen === "hasShared" ? "staysAlone" : "hasShared"]);
+    if (together[seen] || t.signal.aborted) return together.left;
+  }
 }
 
 type Method = (...args: unknown[]) => Promise<unknown>;
@@ -188,16 +201,32 @@ const HOOKS: Record<string, (orm: Orm<unknown>, pool: pg.Pool, calls: string[]) 
   },
 };
 
-async function checkAdapter(t: TestContext, connect: (typeof ORMS)[keyof typeof ORMS]) {
+type Connect = (typeof ORMS)[keyof typeof ORMS];
+
+/** A pool that sets the tenant and the isolation level of each new connection. */
+async function open(t: TestContext, connect: Connect, level = "read committed") {
   const pool = new pg.Pool({ connectionString: server.url });
-  const orm = await connect(pool);
+  const settings = `set app.tenant = '1'; set default_transaction_isolation = '${level}'`;
+  pool.on("connect", (client) => void client.query(settings));
   t.after(() => pool.end());
+  return { pool, orm: await connect(pool) };
+}
+
+function eachAdapter(title: string, check: (t: TestContext, connect: Connect) => Promise<unknown>) {
+  return test(title, { concurrency: true, timeout: 300_000 }, async (t) => {
+    const checkOne = (name: string, connect: Connect) => t.test(name, async (t) => void (await check(t, connect)));
+    await Promise.all(Object.entries(ORMS).map(([name, connect]) => checkOne(name, connect)));
+  });
+}
+
+await eachAdapter("handlers leave the same alone and in a batch", async (t, connect) => {
+  const { pool, orm } = await open(t, connect);
   let seed = 0;
   for (const kind of ["subscriber", "step", "request"] as const) {
     await t.test(`${kind}s with harmless habits share transactions`, async () => {
-      // A stall can end any batch.
-      for (let shared = 0; shared < 3 && !t.signal.aborted;) {
-        if (await assertSame({ orm, kind, habits: seededHabits(++seed) })) shared++;
+      for (let round = 0; round < 3; round++) {
+        const { stored } = await assertSameUntil(t, "hasShared", { orm, kind, habits: seededHabits(++seed) });
+        for (const { rows } of stored) assert.match(rows[0], /tenant 1$/);
       }
     });
   }
@@ -207,6 +236,15 @@ async function checkAdapter(t: TestContext, connect: (typeof ORMS)[keyof typeof 
         await assertSame({ orm, kind, habits: seededHabits(seed, trouble) });
       });
     }
+    for (const [name, habit] of Object.entries(UNSHAREABLE)) {
+      await t.test(`a ${kind} ${name}, with the seed ${++seed}`, async () => {
+        await assertSameUntil(t, "staysAlone", { orm, kind, habits: seededHabits(seed, habit) });
+      });
+    }
+    await t.test(`a ${kind} violates a deferred key`, async () => {
+      const { left } = await assertSame({ orm, kind, habits: [[], [leaveOrphan], [clearOrphans], []] });
+      assert.deepEqual(left.stored[TROUBLED].rows, []);
+    });
     for (const [name, addHook] of Object.entries(HOOKS)) {
       await t.test(`${kind}s with a hook on ${name}`, async (t) => {
         const hookCalls: string[] = [];
@@ -218,11 +256,28 @@ async function checkAdapter(t: TestContext, connect: (typeof ORMS)[keyof typeof 
   await t.test("subscribers behind middleware that keeps a store", async () => {
     await assertSame({ orm, kind: "subscriber", habits: [[], [], [], []], hasMiddleware: true });
   });
+});
+
+for (const [name, trigger] of Object.entries(TRIGGERS)) {
+  await direct.query(trigger);
+  await eachAdapter(`a trigger that ${name} ends batches`, async (t, connect) => {
+    const { orm } = await open(t, connect);
+    for (const kind of ["subscriber", "step", "request"] as const) {
+      await assertSameUntil(t, "staysAlone", { orm, kind, habits: seededHabits(1) });
+    }
+  });
+  await direct.query("drop function hook cascade");
 }
 
-await test("handlers leave the same alone and in a batch", { concurrency: true, timeout: 300_000 }, async (t) => {
-  await Promise.all(Object.entries(ORMS).map(([name, connect]) => t.test(name, (t) => checkAdapter(t, connect))));
-});
+for (const level of ["read uncommitted", "read committed", "repeatable read", "serializable"]) {
+  await eachAdapter(`handlers run at ${level}, alone and in a list`, async (t, connect) => {
+    const { orm } = await open(t, connect, level);
+    const habits = Array(MEMBERS).fill([(scene: Scene) => note(scene, "current_setting('transaction_isolation')")]);
+    const seen = level.startsWith("read") ? "hasShared" : "staysAlone";
+    const { stored } = await assertSameUntil(t, seen, { orm, kind: "subscriber", habits });
+    for (const { rows } of stored) assert.equal(rows[1], level);
+  });
+}
 
 await direct.end();
 await server.stop();

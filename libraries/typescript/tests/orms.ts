@@ -12,18 +12,23 @@ import type { Database } from "../src/index.ts";
 import { PrismaClient } from "./probe/prisma/client/client.ts";
 
 type Source = pg.PoolConfig | pg.Pool;
+type Level = "read committed" | "serializable";
 type Work<Db> = (db: Db) => Promise<unknown>;
 
 export interface Orm<Db> {
   readonly database: Database<Db>;
+  /** The application's own pool or client, which takes a `statement` as a transaction does. */
+  readonly client: Db;
   /** The object and the name of the method that an application wraps to hook into transactions. */
   readonly transactionMethod: readonly [object, string];
   /** Builds a statement, which an ORM sends only when it is awaited. */
   statement(db: Db, text: string, ...values: unknown[]): PromiseLike<unknown>;
   savepoint(db: Db, work: Work<Db>): Promise<unknown>;
   /** A transaction that the application opens itself, on the same pool. */
-  own(work: Work<Db>): Promise<unknown>;
+  own(work: Work<Db>, level?: Level): Promise<unknown>;
 }
+
+const PRISMA_LEVELS = { "read committed": "ReadCommitted", serializable: "Serializable" } as const;
 
 const erased = <Db>(orm: Orm<Db>) => orm as Orm<unknown>;
 
@@ -37,12 +42,14 @@ function onPg(source: Source) {
   };
   return erased({
     database,
+    client: pool as unknown as pg.ClientBase,
     transactionMethod: [database, "transaction"],
     statement: (db, text, ...values) => ({ then: (ok, failed) => db.query(text, values).then(ok, failed) }),
     savepoint: (db, work) => between(db, work, ["savepoint s", "release s", "rollback to s; release s"]),
-    async own(work) {
+    async own(work, level) {
       const client = await pool.connect();
-      await between(client, work, ["begin", "commit", "rollback"]).finally(() => client.release());
+      const begin = level ? `begin isolation level ${level}` : "begin";
+      await between(client, work, [begin, "commit", "rollback"]).finally(() => client.release());
     },
   });
 }
@@ -51,12 +58,13 @@ function onDrizzle(source: Source) {
   const client = source instanceof pg.Pool ? connect(source) : connect({ connection: source });
   return erased({
     database: drizzle(client),
+    client: client as never,
     transactionMethod: [client, "transaction"],
     // A value in a comment is bound, and has no place in the statement.
     statement: (db, text, ...values) =>
       db.execute(values.length > 0 ? sql`${sql.raw(text)} -- ${values}` : sql.raw(text)),
     savepoint: (db, work) => db.transaction(work),
-    own: (work) => client.transaction(work),
+    own: (work, isolationLevel) => client.transaction(work, isolationLevel && { isolationLevel }),
   });
 }
 
@@ -69,10 +77,12 @@ async function onPrisma(source: Source) {
   await database.inspect?.(async () => undefined);
   return erased({
     database,
+    client,
     transactionMethod: [client, "$transaction"],
     statement: (db, text, ...values) => db.$executeRawUnsafe(text, ...values),
     savepoint: (db, work) => db.$transaction(work),
-    own: (work) => client.$transaction(work, { maxWait: 600_000, timeout: 600_000 }),
+    own: (work, level) =>
+      client.$transaction(work, { maxWait: 600_000, timeout: 600_000, isolationLevel: level && PRISMA_LEVELS[level] }),
   });
 }
 

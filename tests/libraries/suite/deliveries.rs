@@ -183,9 +183,15 @@ pub(crate) async fn a_schema_that_is_not_plain_ends_batches(probe: &Probe, repli
     assert_eq!(probe.value(found).await, "found", "a handler has seen the session of another");
 }
 
-/// `shares` says whether the program's sound batches commit.
-pub(crate) async fn a_bad_delivery_does_not_fail_its_batch(probe: &Probe, replica: &Replica, shares: bool) {
-    let prefix = publish_batch(probe, replica, "ok", shares).await;
+/// Call it after [`prepare`].
+pub(crate) async fn a_list_shares_no_transaction(probe: &Probe, replica: &Replica) {
+    let prefix = publish_batch(probe, replica, "unshared", false).await;
+    let written = format!("select (count(*), count(distinct xmin::text)) from probe_row where key like '{prefix}-%'");
+    assert_eq!(probe.value(&written).await, "(12,12)");
+}
+
+pub(crate) async fn a_bad_delivery_does_not_fail_its_batch(probe: &Probe, replica: &Replica) {
+    let prefix = publish_batch(probe, replica, "ok", true).await;
     assert_eq!(probe.value(&format!("select count(*) from probe_row where key like '{prefix}-%'")).await, "12");
     let (repeated, _) = replica.tap.answered("do-batch", &format!(r#""subject":"{prefix}-6""#)).remove(0);
     assert!(replica.tap.send(repeated).await.unwrap().status().is_success());

@@ -7,7 +7,7 @@ use crate::suite::{self, Adapter, DJANGO, DRIZZLE, PG, PRISMA, PSYCOPG, SQLALCHE
 async fn keeps_every_guarantee(adapter: Adapter) {
     let (probe, mut replica) = suite::outages::started_without_a_database(adapter).await;
     // Batches come first: a sidecar that has seen slow deliveries, as the other checks cause, is slow to try one.
-    deliveries::a_bad_delivery_does_not_fail_its_batch(&probe, &replica, true).await;
+    deliveries::a_bad_delivery_does_not_fail_its_batch(&probe, &replica).await;
     Burst::begin(&probe, &replica).await.finish(&probe, &replica).await;
     deliveries::a_schema_that_is_not_plain_ends_batches(&probe, &replica).await;
     deliveries::prepare(&probe).await;
@@ -38,7 +38,7 @@ async fn django_keeps_every_guarantee() {
 /// The quick tests have run the other checks on the plain drivers.
 async fn survives_every_outage(adapter: Adapter) {
     let (probe, replica) = suite::outages::started_without_a_database(adapter).await;
-    deliveries::a_bad_delivery_does_not_fail_its_batch(&probe, &replica, true).await;
+    deliveries::a_bad_delivery_does_not_fail_its_batch(&probe, &replica).await;
     bursts::a_handler_without_a_batch_has_its_own_transaction(&probe, &replica, "opted-out").await;
     suite::deliveries::slow_keys_leave_connections_and_doctor_names_them(&probe, &replica).await;
     deliveries::a_schema_that_is_not_plain_ends_batches(&probe, &replica).await;

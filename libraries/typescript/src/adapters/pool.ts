@@ -2,6 +2,7 @@
 
 import type { Pool } from "../connection/driver.ts";
 import { findCheckoutHook, hookFinders } from "../connection/hooks.ts";
+import { allowLoans } from "../connection/loan.ts";
 import { Session, type Wrap } from "../connection/session.ts";
 import { Watch } from "../connection/watch.ts";
 import { TIMEOUT_MS, type Database } from "../database.ts";
@@ -34,6 +35,7 @@ function atChosenLevel<Db>(watch: Watch, wrap: Wrap<Db>): Database<Db>["transact
 
 /** `hasOrmHooks` says whether the application has wrapped the transaction that `wrap` opens. */
 export function onPool<Db>(pool: Pool, wrap: Wrap<Db>, hasOrmHooks = () => false): Pooled<Db> {
+  allowLoans(pool);
   const watch = Watch.of(pool);
   const pooled: Pooled<Db> = {
     transaction: atChosenLevel(watch, wrap),

@@ -10,6 +10,7 @@ import { sessionOf, type Wrap } from "../connection/session.ts";
 import type { Database } from "../database.ts";
 import { FOREVER_MS } from "../deadline.ts";
 import { onPool, type Pooled } from "./pool.ts";
+import { refuseStrayWrites, separateRequests } from "./prisma-requests.ts";
 
 interface Transaction {
   $queryRawUnsafe(text: string, ...values: unknown[]): PromiseLike<unknown>;
@@ -83,10 +84,12 @@ export function prisma<PrismaClient extends Client>(client: PrismaClient): Datab
     (client.$transaction as Interactive<Db>)(work, { maxWait, timeout });
   const plain: Database<Db> = {
     // Prisma's own limit of five seconds would end a handler before its `timeout`.
-    transaction: (work, timeoutMs) => interact(work, 10_000, timeoutMs),
+    transaction: (work, timeoutMs) =>
+      interact((db) => refuseStrayWrites(db as object).then(() => work(db)), 10_000, timeoutMs),
     query: async (db, text, values) => (await (db as Transaction).$queryRawUnsafe(text, ...values)) as never,
     close: () => client.$disconnect(),
   };
+  separateRequests(client);
   const driver = driverOf(client);
   if (!driver) return plain;
 
@@ -94,7 +97,6 @@ export function prisma<PrismaClient extends Client>(client: PrismaClient): Datab
   let pooled: Pooled<Db> | undefined;
   const attach = async () => {
     const pool = driver.externalPool ?? (await findPool(driver, interact));
-    allowLoans(pool);
     const wrap: Wrap<Db> = (connection, work, onLevel) => borrow({ pool }, connection, interact, work, onLevel);
     pooled = onPool<Db>(pool, wrap, isWrapped);
     return { ...pooled, pool, claimant: followClaims(pool) };

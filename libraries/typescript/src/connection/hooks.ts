@@ -12,7 +12,7 @@ export type Hook = string | null | undefined;
 export const hookFinders = processWide("hookFinders", new WeakMap<object, () => Hook>());
 
 /** Maps each method that the library has put on a pool to the method that it wraps. */
-export const wrappedMethods = new WeakMap<object, object>();
+export const wrappedMethods = processWide("wrappedMethods", new WeakMap<object, object>());
 
 const ownListeners = processWide("ownListeners", new WeakSet<object>());
 

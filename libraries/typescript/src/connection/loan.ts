@@ -1,11 +1,12 @@
 // Runs an ORM's transaction on a connection that is in a transaction already.
 //
 // Neither Drizzle nor Prisma can be given a connection. Both take one from their pool, so the pool hands out the lent
-// one instead.
+// one instead. The same wrapper of the pool hands out the guests of `guests.ts`.
 
 import { AsyncLocalStorage } from "node:async_hooks";
 
 import { Interruption } from "../failure.ts";
+import { outsideTransaction, running } from "../running.ts";
 import { overlay, type Client, type Pool } from "./driver.ts";
 import { wrappedMethods } from "./hooks.ts";
 
@@ -23,17 +24,30 @@ export interface Loan {
 const loans = new AsyncLocalStorage<Loan>();
 const lending = new WeakSet<object>();
 
-/** Lets a pool, or a prototype of pools, hand out loans. Outside of `borrow` it works as before. */
+/** Lets a pool, or a prototype of pools, hand out loans and guests. Outside of handlers it works as before. */
 export function allowLoans(pools: Pool): void {
   if (lending.has(pools)) return;
   lending.add(pools);
   const { connect } = pools;
   pools.connect = function (this: Pool, ...args) {
     const loan = loans.getStore();
-    if (!loan?.client || args.length > 0 || (loan.pool ??= this) !== this) return connect.apply(this, args);
-    const { client } = loan;
-    loan.client = undefined;
-    return Promise.resolve(client);
+    if (loan?.client && args.length === 0 && (loan.pool ??= this) === this) {
+      const { client } = loan;
+      loan.client = undefined;
+      return Promise.resolve(client);
+    }
+    const guests = running.getStore()?.guests;
+    if (guests?.session.pool !== this) return connect.apply(this, args);
+    // Work that the handler has left behind must not miss its rows.
+    const later = () => outsideTransaction(() => connect.call(this));
+    const connecting = Promise.resolve(guests.admit() ?? guests.session.ended.then(later));
+    const [report] = args;
+    if (typeof report !== "function") return connecting;
+    connecting.then(
+      (client) => process.nextTick(report, undefined, client, client.release),
+      (error: unknown) => process.nextTick(report, error, undefined, () => undefined),
+    );
+    return undefined as never;
   };
   wrappedMethods.set(pools.connect, connect);
 }

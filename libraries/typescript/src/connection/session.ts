@@ -7,15 +7,17 @@ import { processWide } from "../copies.ts";
 import { limit, within } from "../deadline.ts";
 import { Interruption, isUnavailable, Outage, type ServerError } from "../failure.ts";
 import { transactionName } from "./backends.ts";
-import { overlay, type Answer, type Client } from "./driver.ts";
+import { overlay, type Answer, type Client, type Pool } from "./driver.ts";
 import { endsTransaction } from "./endings.ts";
+import { inCallersContext, readQuery, refuse, skip } from "./queries.ts";
 import type { Watch } from "./watch.ts";
 
 /** A rollback waits behind a statement that is still running. After this time the connection is given up instead. */
 const ROLLBACK_WITHIN_MS = 2000;
 
 const ENDED =
-  "the handler has ended, so its `db` cannot be used any more: an `await` is missing, or another branch has failed";
+  "the handler has ended, so `tx.db` cannot be used any more, nor a pool that has joined it: " +
+  "an `await` is missing, or another branch has failed";
 const STRAYED = "the handler has ended its transaction: leave commit and rollback to the library";
 
 /**
@@ -43,46 +45,28 @@ export function sessionOf<Db>(db: Db): Session<Db> | undefined {
 }
 
 /**
- * Begins at `level` or else at the connection's, and selects the transaction's name. A process that hangs or is cut off
- * would hold its locks for ever, so this also has the server limit the idle time.
+ * Begins at `level` or else at the connection's, and selects the transaction's name and level. A process that hangs or
+ * is cut off would hold its locks for ever, so this also has the server limit the idle time.
  */
-async function begin(client: Client, idleMs: number, level?: string): Promise<string> {
+async function begin(client: Client, idleMs: number, level?: string): Promise<{ name: string; level: string }> {
   const [setting, value] = ["'idle_in_transaction_session_timeout'", `'${Math.round(limit(idleMs))}'`];
   const text = `begin${level ? ` isolation level ${level}` : ""};
                 select ${transactionName("pg_backend_pid()", "now()")} as name,
+                       current_setting('transaction_isolation') as level,
                        case current_setting(${setting}) when '0' then set_config(${setting}, ${value}, true) end`;
   const [, selected] = (await client.query(text)) as unknown as Answer[];
-  return String(selected?.rows[0]?.name);
-}
-
-function callbackOf(args: unknown[]) {
-  const { callback } = Object(args[0]) as { callback?: unknown };
-  return [callback, ...args].findLast((argument) => typeof argument === "function");
-}
-
-/** Fails a call of `query` in the way that its form expects. */
-function refuse(error: unknown, args: unknown[]): unknown {
-  const report = callbackOf(args);
-  if (report) return process.nextTick(report, error);
-  if (readQuery(args).isCustom) throw error;
-  return Promise.reject(error);
-}
-
-/** Answers a call of `query` that is not sent. */
-function skip(args: unknown[]): unknown {
-  const answer = { command: "", rowCount: null, rows: [], fields: [] };
-  const report = callbackOf(args);
-  return report ? process.nextTick(report, null, answer) : Promise.resolve(answer);
-}
-
-/** The text of a call of `query`. A custom query, such as a cursor or a COPY, writes to the connection as it likes. */
-function readQuery([query]: unknown[]): { text: string | undefined; isCustom: boolean } {
-  const { text, submit } = (typeof query === "string" ? { text: query } : Object(query)) as Record<string, unknown>;
-  return { text: typeof text === "string" ? text : undefined, isCustom: Boolean(submit) };
+  return { name: String(selected?.rows[0]?.name), level: String(selected?.rows[0]?.level) };
 }
 
 export class Session<Db> {
+  readonly pool: Pool;
   readonly client: Client;
+  /** Its isolation level. */
+  level = "";
+  /** How many statements it has been given through `lend`. */
+  sent = 0;
+  /** Resolves after the commit or the rollback. */
+  readonly ended: Promise<void>;
   /** It is set while handlers share the transaction. */
   screen: Screening | undefined;
   readonly #wrap: Wrap<Db>;
@@ -90,6 +74,7 @@ export class Session<Db> {
   readonly #reported = new Set<string>();
   readonly #aborted: Promise<never>;
   #reject: (cause: Error) => void = () => undefined;
+  #end: () => void = () => undefined;
   #isOpen = true;
   #isAbandoned = false;
   /** Why it was aborted. */
@@ -109,12 +94,15 @@ export class Session<Db> {
     level?: string,
   ) {
     const { client, session, unlisten } = await watch.begin(async (client) => {
-      const session = new Session(client, wrap);
-      return { client, session, unlisten: session.#listen(), name: await begin(client, idleMs, level) };
+      const session = new Session(watch.pool, client, wrap);
+      const unlisten = session.#listen();
+      const begun = await begin(client, idleMs, level);
+      session.level = begun.level;
+      return { client, session, unlisten, name: begun.name };
     });
     let hasEnded = true;
     try {
-      const result = await session.#race(session.lend(work));
+      const result = await session.#race(session.lend((db) => work(db)));
       await session.#commit();
       return result;
     } catch (error) {
@@ -125,12 +113,15 @@ export class Session<Db> {
       unlisten();
       // A connection that is read-only may stay so when new ones are not.
       watch.release(client, { hasEnded, isFit: !session.#outage });
+      session.#end();
       // The work is about to run again, and a request would find its own idempotency key locked.
       if (session.#isAbandoned && !hasEnded) await watch.endAbandoned();
     }
   }
 
-  private constructor(client: Client, wrap: Wrap<Db>) {
+  private constructor(pool: Pool, client: Client, wrap: Wrap<Db>) {
+    this.pool = pool;
+    this.ended = new Promise((resolve) => (this.#end = resolve));
     this.client = client;
     this.#wrap = wrap;
     this.#aborted = new Promise((_, reject) => (this.#reject = reject));
@@ -138,13 +129,14 @@ export class Session<Db> {
   }
 
   /**
-   * Runs `work` with a `db` of its own. Once `work` has ended, neither that nor anything made from it reaches the
-   * connection.
+   * Runs `work` with a `db` of its own, and the client behind that. Once `work` has ended, neither of them nor anything
+   * made from them reaches the connection.
    */
-  lend<Result>(work: (db: Db) => Promise<Result>): Promise<Result> {
+  lend<Result>(work: (db: Db, client: Client) => Promise<Result>): Promise<Result> {
     let isLent = true;
     const query = (...args: unknown[]) => {
       const { text, isCustom } = readQuery(args);
+      this.sent++;
       if (isLent && this.#isOpen && text && endsTransaction(text)) this.abort(new Interruption(STRAYED));
       if (!isLent || !this.#isOpen) return refuse(this.#cause ?? new Error(ENDED), args);
       try {
@@ -153,14 +145,14 @@ export class Session<Db> {
       } catch (error) {
         return refuse(error, args);
       }
-      return this.client.query(...args);
+      return this.client.query(...inCallersContext(args));
     };
     const onRaw = () => isLent && this.screen?.refuse("it takes the insides of its connection");
     const lent = overlay(this.client, { query, release: () => undefined }, onRaw);
     return this.#wrap(lent, async (db) => {
       sessions.set(db as object, this as Session<unknown>);
       try {
-        return await this.#race(work(db));
+        return await this.#race(work(db, lent));
       } finally {
         isLent = false;
       }

@@ -9,6 +9,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 
 import { limit, within } from "../deadline.ts";
 import { Busy, Outage } from "../failure.ts";
+import { running } from "../running.ts";
 import { terminate, unattended, type Suspect } from "./backends.ts";
 import type { Client, Pool } from "./driver.ts";
 import { ownListener } from "./hooks.ts";
@@ -38,7 +39,7 @@ interface Wait {
 const watches = new WeakMap<Pool, Watch>();
 
 export class Watch {
-  readonly #pool: Pool;
+  readonly pool: Pool;
   readonly #waits = new WeakMap<Client, Wait>();
   readonly #own = new WeakMap<Client, NonNullable<Suspect["own"]>>();
   /** The connections that have never been given back to the pool. */
@@ -54,7 +55,7 @@ export class Watch {
   }
 
   private constructor(pool: Pool) {
-    this.#pool = pool;
+    this.pool = pool;
     releaseOnError(pool);
     const onRelease = (_: unknown, client: Client) => this.#unused.delete(client);
     pool.on("connect", (client: Client) => this.#unused.add(client)).on("release", ownListener(onRelease));
@@ -87,9 +88,14 @@ export class Watch {
     }
   }
 
+  /** A transaction of the library never joins another, also if a handler has caused it. */
+  #connect(): Promise<Client> {
+    return running.run(undefined, () => this.pool.connect());
+  }
+
   async #acquire(): Promise<Client> {
-    const connecting = this.#pool.connect();
-    const client = await (this.#pool.options.connectionTimeoutMillis
+    const connecting = this.#connect();
+    const client = await (this.pool.options.connectionTimeoutMillis
       ? connecting
       : within(CONNECT_WITHIN_MS, connecting));
     if (client) return client;
@@ -123,14 +129,14 @@ export class Watch {
     }
     let client;
     try {
-      client = await logIn(this.#pool, RENEWAL_WITHIN_MS);
+      client = await logIn(this.pool, RENEWAL_WITHIN_MS);
       if (!(await within(RENEWAL_WITHIN_MS, passes(client)))) return hangUp(client);
       this.#keep({ client, until: performance.now() + SPARE_KEPT_MS });
       // A pooler serves its queue in order, so a connection that a new one has overtaken is silent.
       if (isSpareWaiting) this.#discardIdle();
     } catch (error) {
       if (client) hangUp(client);
-      if (!isFull(error) || this.#pool.totalCount === 0) throw error;
+      if (!isFull(error) || this.pool.totalCount === 0) throw error;
     } finally {
       if (spare) hangUp(spare.client);
     }
@@ -143,9 +149,9 @@ export class Watch {
   }
 
   #tick(): void {
-    if (this.#spare && (this.#pool.ending || performance.now() > this.#spare.until)) this.#keep(undefined);
+    if (this.#spare && (this.pool.ending || performance.now() > this.#spare.until)) this.#keep(undefined);
     const suspects = [];
-    for (const client of this.#pool._clients) {
+    for (const client of this.pool._clients) {
       const [wait, own] = [this.#countWait(client), this.#own.get(client)];
       const patienceMs = own?.wasIdle ? SUSPECT_BEGIN_AFTER_MS : SUSPECT_AFTER_MS;
       if (wait && client.readyForQuery === undefined) {
@@ -173,7 +179,7 @@ export class Watch {
   async #cutSilent(suspects: (Suspect & { wait: Wait })[]): Promise<void> {
     if (suspects.length === 0) return;
     for (const { wait } of suspects) wait.askedAt = wait.seconds;
-    const found = await unattended(this.#pool, suspects);
+    const found = await unattended(this.pool, suspects);
     if (found.length > 0) await sleep(IN_FLIGHT_MS);
     const silent = found.filter(({ client, wait }) => client.connection?.stream.bytesRead === wait.bytesRead);
     if (silent.length > 0) this.#discardIdle();
@@ -183,13 +189,13 @@ export class Watch {
   /** Ends the transactions of the connections that were given up. Each tick does so too. */
   async endAbandoned(): Promise<void> {
     const names = [...this.#abandoned];
-    if (names.length === 0 || (await terminate(this.#pool, names))) return;
+    if (names.length === 0 || (await terminate(this.pool, names))) return;
     for (const name of names) this.#abandoned.delete(name);
   }
 
   /** Connections fall silent together, and each idle one would stall its next user. */
   #discardIdle(): void {
-    for (let idle = this.#pool.idleCount; idle > 0; idle--) this.#pool.connect().then(discard, () => undefined);
+    for (let idle = this.pool.idleCount; idle > 0; idle--) this.#connect().then(discard, () => undefined);
   }
 }
 
