@@ -81,8 +81,8 @@ async fn stock_is_counted_and_restocked() {
 async fn a_count_below_the_reserved_units_is_refused() {
     let (database, _bed, caller) = served().await;
     put(&caller, "cup", 5, StatusCode::CREATED).await;
-    let connection = &mut database.pool().acquire().await.unwrap();
-    stock::reserve(connection, &demand(&[("cup", 3)])).await.unwrap();
+    let connection = &mut *database.pool().acquire().await.unwrap();
+    stock::reserve(&mut *connection, &demand(&[("cup", 3)])).await.unwrap();
     put(&caller, "cup", 2, StatusCode::CONFLICT).await;
     assert_eq!(get(&caller, "/stock/cup", StatusCode::OK).await, cup(5, 3, 2));
     assert_eq!(put(&caller, "cup", 3, StatusCode::OK).await, cup(3, 3, 3));

@@ -69,15 +69,15 @@ async fn stocked() -> (TestDatabase, TestBed) {
     let (database, bed) = bed().await;
     for name in ["cup", "pot"] {
         let counted = Stock::unknown(sku(name)).counted(5).unwrap();
-        stock::insert(&mut database.pool().acquire().await.unwrap(), &counted).await.unwrap();
+        stock::insert(&mut *database.pool().acquire().await.unwrap(), &counted).await.unwrap();
     }
     (database, bed)
 }
 
 /// Reserved cups and pots.
 async fn reserved(database: &TestDatabase) -> [i64; 2] {
-    let connection = &mut database.pool().acquire().await.unwrap();
-    let stock = stock::list(connection, "", 10).await.unwrap();
+    let connection = &mut *database.pool().acquire().await.unwrap();
+    let stock = stock::list(&mut *connection, "", 10).await.unwrap();
     assert!(stock.iter().all(|stock| stock.on_hand == 5), "an order never changes what is on hand: {stock:?}");
     [stock[0].reserved, stock[1].reserved]
 }

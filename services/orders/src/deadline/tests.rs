@@ -23,12 +23,12 @@ const LATER: Duration = Duration::from_secs(60);
 async fn place(database: &TestDatabase, n: u128, within: Duration) {
     let mut connection = database.pool().acquire().await.unwrap();
     let (order_id, created) = (Uuid::from_u128(n), Uuid::from_u128(n + 1000));
-    store::insert(&mut connection, order_id, placement(Uuid::max()), created, within).await.unwrap();
+    store::insert(&mut *connection, order_id, placement(Uuid::max()), created, within).await.unwrap();
 }
 
 async fn status(database: &TestDatabase, n: u128) -> Status {
     let mut connection = database.pool().acquire().await.unwrap();
-    store::find(&mut connection, Uuid::from_u128(n)).await.unwrap().unwrap().status
+    store::find(&mut *connection, Uuid::from_u128(n)).await.unwrap().unwrap().status
 }
 
 #[tokio::test]

@@ -18,13 +18,15 @@ const LATER: Duration = Duration::from_secs(60);
 
 /// The order with the number `n`, whose OrderCreated has the number `n + 1000`.
 async fn placed(connection: &mut PgConnection, n: u128, customer_id: Uuid, within: Duration) -> Order {
-    insert(connection, Uuid::from_u128(n), placement(customer_id), Uuid::from_u128(n + 1000), within).await.unwrap()
+    insert(&mut *connection, Uuid::from_u128(n), placement(customer_id), Uuid::from_u128(n + 1000), within)
+        .await
+        .unwrap()
 }
 
 async fn stage(connection: &mut PgConnection, order_id: Uuid) -> String {
     sqlx::query_scalar("select stage from flow_state where order_id = $1")
         .bind(order_id)
-        .fetch_one(connection)
+        .fetch_one(&mut *connection)
         .await
         .unwrap()
 }
@@ -32,29 +34,29 @@ async fn stage(connection: &mut PgConnection, order_id: Uuid) -> String {
 #[tokio::test]
 async fn an_order_is_read_as_it_was_placed() {
     let database = database().await;
-    let connection = &mut database.pool().acquire().await.unwrap();
-    let order = placed(connection, 1, ALICE, LATER).await;
+    let connection = &mut *database.pool().acquire().await.unwrap();
+    let order = placed(&mut *connection, 1, ALICE, LATER).await;
     assert_eq!((order.total.minor, order.lines.len(), &order.status, order.version), (2749, 2, &Status::Pending, 1));
-    assert_eq!(find(connection, order.order_id).await.unwrap().as_ref(), Some(&order));
-    assert_eq!(stage(connection, order.order_id).await, "open");
-    assert_eq!(find(connection, Uuid::from_u128(2)).await.unwrap(), None);
-    assert_eq!(lock(connection, Uuid::from_u128(2)).await.unwrap(), None);
+    assert_eq!(find(&mut *connection, order.order_id).await.unwrap().as_ref(), Some(&order));
+    assert_eq!(stage(&mut *connection, order.order_id).await, "open");
+    assert_eq!(find(&mut *connection, Uuid::from_u128(2)).await.unwrap(), None);
+    assert_eq!(lock(&mut *connection, Uuid::from_u128(2)).await.unwrap(), None);
 }
 
 #[tokio::test]
 async fn an_order_is_settled_once_and_its_flow_with_it() {
     let database = database().await;
-    let connection = &mut database.pool().acquire().await.unwrap();
+    let connection = &mut *database.pool().acquire().await.unwrap();
     let ends = [Status::Confirmed, Status::Cancelled(CancelReason::from("a_reason_from_the_future"))];
     for (n, status) in (1..).zip(ends) {
-        let order = placed(connection, n, ALICE, LATER).await;
-        let settled = settle(connection, order.clone(), status.clone()).await.unwrap();
+        let order = placed(&mut *connection, n, ALICE, LATER).await;
+        let settled = settle(&mut *connection, order.clone(), status.clone()).await.unwrap();
         assert_eq!((&settled.status, settled.version), (&status, 2));
         assert!(settled.updated_at >= settled.created_at);
-        assert_eq!(find(connection, order.order_id).await.unwrap().as_ref(), Some(&settled));
-        assert_eq!(stage(connection, order.order_id).await, status.as_str());
+        assert_eq!(find(&mut *connection, order.order_id).await.unwrap().as_ref(), Some(&settled));
+        assert_eq!(stage(&mut *connection, order.order_id).await, status.as_str());
         for stale in [order, settled] {
-            let again = settle(connection, stale, Status::Confirmed).await;
+            let again = settle(&mut *connection, stale, Status::Confirmed).await;
             assert!(matches!(again, Err(sqlx::Error::RowNotFound)), "{again:?}");
         }
     }
@@ -63,17 +65,17 @@ async fn an_order_is_settled_once_and_its_flow_with_it() {
 #[tokio::test]
 async fn a_backlog_is_many_waiting_orders_while_others_are_confirmed() {
     let database = database().await;
-    let connection = &mut database.pool().acquire().await.unwrap();
+    let connection = &mut *database.pool().acquire().await.unwrap();
     let mut orders = Vec::new();
     for n in 1..=4 {
-        orders.push(placed(connection, n, ALICE, LATER).await);
+        orders.push(placed(&mut *connection, n, ALICE, LATER).await);
     }
     let change = async |set: &'static str| sqlx::query(set).execute(database.pool()).await.unwrap();
     let backlogged = async |most| is_backlogged(database.pool(), most).await.unwrap();
     change("update orders set created_at = now() - interval '1 minute'").await;
     assert!(!backlogged(2).await, "nothing is confirmed, so this is an outage");
 
-    settle(connection, orders.remove(0), Status::Confirmed).await.unwrap();
+    settle(&mut *connection, orders.remove(0), Status::Confirmed).await.unwrap();
     // Ahead of the clock, so that it stays recent however slow the test is.
     change("update orders set updated_at = now() + interval '1 minute'").await;
     assert_eq!([backlogged(2).await, backlogged(3).await], [true, false]);
@@ -103,13 +105,13 @@ async fn a_locked_order_makes_others_wait() {
 #[tokio::test]
 async fn only_overdue_open_flows_are_taken_the_oldest_first() {
     let database = database().await;
-    let connection = &mut database.pool().acquire().await.unwrap();
+    let connection = &mut *database.pool().acquire().await.unwrap();
     for (n, within) in [(1, LATER), (2, Duration::ZERO), (3, Duration::ZERO), (4, Duration::ZERO)] {
-        placed(connection, n, ALICE, within).await;
+        placed(&mut *connection, n, ALICE, within).await;
     }
-    let finished = lock(connection, Uuid::from_u128(2)).await.unwrap().unwrap();
-    settle(connection, finished, Status::Confirmed).await.unwrap();
-    assert_eq!(count_overdue(connection).await.unwrap(), 2);
+    let finished = lock(&mut *connection, Uuid::from_u128(2)).await.unwrap().unwrap();
+    settle(&mut *connection, finished, Status::Confirmed).await.unwrap();
+    assert_eq!(count_overdue(&mut *connection).await.unwrap(), 2);
 
     let overdue = |n| OverdueFlow { order_id: Uuid::from_u128(n), created_event_id: Uuid::from_u128(n + 1000) };
     let mut first = impatient(&database).await;
@@ -123,11 +125,11 @@ async fn only_overdue_open_flows_are_taken_the_oldest_first() {
 #[tokio::test]
 async fn lists_page_through_everything_once_newest_first() {
     let database = database().await;
-    let connection = &mut database.pool().acquire().await.unwrap();
+    let connection = &mut *database.pool().acquire().await.unwrap();
     for n in 1..=9 {
-        let order = placed(connection, n, if n % 3 == 0 { BOB } else { ALICE }, LATER).await;
+        let order = placed(&mut *connection, n, if n % 3 == 0 { BOB } else { ALICE }, LATER).await;
         if n % 2 == 0 {
-            settle(connection, order, Status::Confirmed).await.unwrap();
+            settle(&mut *connection, order, Status::Confirmed).await.unwrap();
         }
     }
     let filter = |customer_id, status| Filter { customer_id, status };
@@ -142,7 +144,7 @@ async fn lists_page_through_everything_once_newest_first() {
     for (filter, expected) in cases {
         let (mut seen, mut before) = (Vec::new(), None);
         loop {
-            let page = list(connection, filter, before, 2).await.unwrap();
+            let page = list(&mut *connection, filter, before, 2).await.unwrap();
             seen.extend(page.iter().map(|order| order.order_id.as_u128()));
             match page.last() {
                 Some(last) => before = Some(last.order_id),
@@ -156,18 +158,18 @@ async fn lists_page_through_everything_once_newest_first() {
 #[tokio::test]
 async fn an_invalid_row_is_an_error_that_names_the_order() {
     let database = database().await;
-    let connection = &mut database.pool().acquire().await.unwrap();
-    let order = placed(connection, 1, ALICE, LATER).await;
+    let connection = &mut *database.pool().acquire().await.unwrap();
+    let order = placed(&mut *connection, 1, ALICE, LATER).await;
     sqlx::query("update orders set total = 1").execute(&mut **connection).await.unwrap();
-    let error = find(connection, order.order_id).await.unwrap_err();
+    let error = find(&mut *connection, order.order_id).await.unwrap_err();
     assert!(error.to_string().contains(&format!("order {} has an impossible total", order.order_id)), "{error}");
 }
 
 #[tokio::test]
 async fn constraints_reject_invalid_orders() {
     let database = database().await;
-    let connection = &mut database.pool().acquire().await.unwrap();
-    placed(connection, 1, ALICE, LATER).await;
+    let connection = &mut *database.pool().acquire().await.unwrap();
+    placed(&mut *connection, 1, ALICE, LATER).await;
     let cases = [
         ("update orders set status = 'cancelled'", "orders_cancel_reason_check"),
         ("update orders set cancel_reason = 'customer'", "orders_cancel_reason_check"),

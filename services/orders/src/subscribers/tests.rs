@@ -49,13 +49,13 @@ fn refunded() -> RefundIssued {
 async fn place(database: &TestDatabase) {
     let mut connection = database.pool().acquire().await.unwrap();
     let created_event_id = Uuid::from_u128(9);
-    store::insert(&mut connection, ORDER, placement(CUSTOMER), created_event_id, Duration::from_secs(60))
+    store::insert(&mut *connection, ORDER, placement(CUSTOMER), created_event_id, Duration::from_secs(60))
         .await
         .unwrap();
 }
 
 async fn order(database: &TestDatabase) -> Order {
-    store::find(&mut database.pool().acquire().await.unwrap(), ORDER).await.unwrap().unwrap()
+    store::find(&mut *database.pool().acquire().await.unwrap(), ORDER).await.unwrap().unwrap()
 }
 
 /// Delivers the event and returns the verdict of its only subscriber.

@@ -150,13 +150,13 @@ async fn entries_are_paged_oldest_first_and_add_up_to_the_balance() {
     let (database, _bed, caller) = served().await;
     open(&caller).await;
     post(&caller, &deposits(), json!({ "amount": 5_000 }), StatusCode::OK).await;
-    let connection = &mut database.pool().acquire().await.unwrap();
+    let connection = &mut *database.pool().acquire().await.unwrap();
     let charge = Charge { payment_id: Uuid::from_u128(1), bill: Bill::new(CUSTOMER, euros(1_999)).unwrap() };
-    let account = ledger::load(connection, CUSTOMER).await.unwrap().unwrap();
+    let account = ledger::load(&mut *connection, CUSTOMER).await.unwrap().unwrap();
     let entry = account.charge(Uuid::from_u128(2), &charge).unwrap();
-    let account = ledger::append(connection, CUSTOMER, Some(account), &entry).await.unwrap();
+    let account = ledger::append(&mut *connection, CUSTOMER, Some(account), &entry).await.unwrap();
     let entry = charge.refund(Uuid::from_u128(2), Uuid::from_u128(3));
-    ledger::append(connection, CUSTOMER, Some(account), &entry).await.unwrap();
+    ledger::append(&mut *connection, CUSTOMER, Some(account), &entry).await.unwrap();
 
     let (mut entries, mut cursor) = (Vec::new(), String::new());
     loop {

@@ -13,8 +13,8 @@ const ALICE: Uuid = Uuid::from_u128(0xa11ce);
 const BOB: Uuid = Uuid::from_u128(0xb0b);
 
 async fn opened(connection: &mut PgConnection, customer_id: Uuid, balance: i64) -> Account {
-    let account = append(connection, customer_id, None, &Entry::Opened { balance: euros(0) }).await.unwrap();
-    append(connection, customer_id, Some(account), &account.deposit(balance).unwrap()).await.unwrap()
+    let account = append(&mut *connection, customer_id, None, &Entry::Opened { balance: euros(0) }).await.unwrap();
+    append(&mut *connection, customer_id, Some(account), &account.deposit(balance).unwrap()).await.unwrap()
 }
 
 fn charge(n: u128, minor: i64) -> Charge {
@@ -30,7 +30,7 @@ async fn grown(connection: &mut PgConnection, mut account: Account, version: i64
             1 => account.charge(Uuid::max(), &charge).unwrap(),
             _ => charge.refund(Uuid::max(), Uuid::max()),
         };
-        account = append(connection, ALICE, Some(account), &entry).await.unwrap();
+        account = append(&mut *connection, ALICE, Some(account), &entry).await.unwrap();
     }
     account
 }
@@ -38,48 +38,48 @@ async fn grown(connection: &mut PgConnection, mut account: Account, version: i64
 #[tokio::test]
 async fn an_account_is_the_fold_of_its_entries() {
     let database = database().await;
-    let connection = &mut database.pool().acquire().await.unwrap();
-    assert_eq!(load(connection, ALICE).await.unwrap(), None);
-    let account = opened(connection, ALICE, 500).await;
-    opened(connection, BOB, 7).await;
-    assert_eq!(load(connection, ALICE).await.unwrap(), Some(account));
+    let connection = &mut *database.pool().acquire().await.unwrap();
+    assert_eq!(load(&mut *connection, ALICE).await.unwrap(), None);
+    let account = opened(&mut *connection, ALICE, 500).await;
+    opened(&mut *connection, BOB, 7).await;
+    assert_eq!(load(&mut *connection, ALICE).await.unwrap(), Some(account));
     assert_eq!((account.balance, account.version), (euros(500), 2));
 
-    let all = entries(connection, ALICE, 0, 10).await.unwrap();
+    let all = entries(&mut *connection, ALICE, 0, 10).await.unwrap();
     assert_eq!(all.iter().map(|recorded| recorded.version).collect::<Vec<_>>(), [1, 2]);
     assert_eq!(all.iter().map(|recorded| recorded.entry.change()).sum::<i64>(), 500);
-    assert_eq!(entries(connection, ALICE, 1, 10).await.unwrap(), all[1..]);
-    assert_eq!(entries(connection, ALICE, 0, 1).await.unwrap(), all[..1]);
+    assert_eq!(entries(&mut *connection, ALICE, 1, 10).await.unwrap(), all[1..]);
+    assert_eq!(entries(&mut *connection, ALICE, 0, 1).await.unwrap(), all[..1]);
 }
 
 #[tokio::test]
 async fn deleting_snapshots_changes_no_balance() {
     let database = database().await;
-    let connection = &mut database.pool().acquire().await.unwrap();
-    let account = opened(connection, ALICE, 500).await;
-    let account = grown(connection, account, 2 * snapshot::EVERY + 7).await;
+    let connection = &mut *database.pool().acquire().await.unwrap();
+    let account = opened(&mut *connection, ALICE, 500).await;
+    let account = grown(&mut *connection, account, 2 * snapshot::EVERY + 7).await;
     let taken: Vec<i64> =
         sqlx::query_scalar("select stream_version from snapshot").fetch_all(&mut **connection).await.unwrap();
     assert_eq!(taken, [2 * snapshot::EVERY], "one per account, the newest");
 
-    assert_eq!(load(connection, ALICE).await.unwrap(), Some(account));
+    assert_eq!(load(&mut *connection, ALICE).await.unwrap(), Some(account));
     sqlx::query("delete from snapshot").execute(&mut **connection).await.unwrap();
-    assert_eq!(load(connection, ALICE).await.unwrap(), Some(account));
-    let further = grown(connection, account, account.version + 1).await;
-    assert_eq!(load(connection, ALICE).await.unwrap(), Some(further), "the account goes on without them");
+    assert_eq!(load(&mut *connection, ALICE).await.unwrap(), Some(account));
+    let further = grown(&mut *connection, account, account.version + 1).await;
+    assert_eq!(load(&mut *connection, ALICE).await.unwrap(), Some(further), "the account goes on without them");
 }
 
 #[tokio::test]
 async fn a_load_starts_at_the_snapshot_unless_another_fold_made_it() {
     let database = database().await;
-    let connection = &mut database.pool().acquire().await.unwrap();
-    let account = opened(connection, ALICE, 500).await;
-    let account = grown(connection, account, snapshot::EVERY + 1).await;
+    let connection = &mut *database.pool().acquire().await.unwrap();
+    let account = opened(&mut *connection, ALICE, 500).await;
+    let account = grown(&mut *connection, account, snapshot::EVERY + 1).await;
     let forge = "update snapshot set state = jsonb_set(state, '{balance,minor}', '1000000')";
     sqlx::query(forge).execute(&mut **connection).await.unwrap();
-    assert!(load(connection, ALICE).await.unwrap().unwrap().balance.minor > 900_000, "the snapshot is not used");
+    assert!(load(&mut *connection, ALICE).await.unwrap().unwrap().balance.minor > 900_000, "the snapshot is not used");
     sqlx::query("update snapshot set format = 99, state = '{}'").execute(&mut **connection).await.unwrap();
-    assert_eq!(load(connection, ALICE).await.unwrap(), Some(account));
+    assert_eq!(load(&mut *connection, ALICE).await.unwrap(), Some(account));
 }
 
 #[tokio::test]
@@ -117,7 +117,7 @@ async fn charged(pool: PgPool, n: u128, wait_in_line: bool) -> sqlx::Result<bool
 async fn an_account_never_pays_more_than_it_has() {
     for wait_in_line in [true, false] {
         let database = database().await;
-        opened(&mut database.pool().acquire().await.unwrap(), ALICE, 70).await;
+        opened(&mut *database.pool().acquire().await.unwrap(), ALICE, 70).await;
         let mut charges = JoinSet::new();
         for n in 1..=10 {
             let pool = database.pool().clone();
@@ -133,7 +133,7 @@ async fn an_account_never_pays_more_than_it_has() {
         }
         let outcomes = charges.join_all().await;
         assert_eq!(outcomes.iter().filter(|(paid, _)| *paid).count(), 7, "70 pays for seven");
-        let account = load(&mut database.pool().acquire().await.unwrap(), ALICE).await.unwrap().unwrap();
+        let account = load(&mut *database.pool().acquire().await.unwrap(), ALICE).await.unwrap().unwrap();
         assert_eq!((account.balance, account.version), (euros(0), 9));
         let races: u32 = outcomes.iter().map(|(_, lost)| lost).sum();
         assert!(!wait_in_line || races == 0, "writers that wait in line lose no race, but {races} were lost");
@@ -143,8 +143,8 @@ async fn an_account_never_pays_more_than_it_has() {
 #[tokio::test]
 async fn history_cannot_be_edited() {
     let database = database().await;
-    let connection = &mut database.pool().acquire().await.unwrap();
-    opened(connection, ALICE, 500).await;
+    let connection = &mut *database.pool().acquire().await.unwrap();
+    opened(&mut *connection, ALICE, 500).await;
     for statement in
         ["update event_store set payload = '{}'", "delete from event_store", "truncate event_store cascade"]
     {
@@ -156,8 +156,8 @@ async fn history_cannot_be_edited() {
 #[tokio::test]
 async fn a_broken_ledger_is_an_error_that_names_the_entry() {
     let database = database().await;
-    let connection = &mut database.pool().acquire().await.unwrap();
-    opened(connection, ALICE, 1).await;
+    let connection = &mut *database.pool().acquire().await.unwrap();
+    opened(&mut *connection, ALICE, 1).await;
     let insert = "insert into event_store (stream_id, stream_version, event_type, payload)
                   values ('account-' || $1::uuid, 3, $2, $3)";
     sqlx::query(insert)
@@ -167,6 +167,6 @@ async fn a_broken_ledger_is_an_error_that_names_the_entry() {
         .execute(&mut **connection)
         .await
         .unwrap();
-    let error = load(connection, ALICE).await.unwrap_err();
+    let error = load(&mut *connection, ALICE).await.unwrap_err();
     assert!(error.to_string().contains(&format!("entry 3 of the account of {ALICE} cannot follow")), "{error}");
 }

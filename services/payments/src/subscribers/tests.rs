@@ -58,13 +58,13 @@ async fn deliver(bed: &TestBed, message: RawMessage) -> Verdict {
 }
 
 async fn open(database: &TestDatabase, balance: i64) {
-    let connection = &mut database.pool().acquire().await.unwrap();
-    let account = ledger::append(connection, CUSTOMER, None, &Entry::Opened { balance: euros(0) }).await.unwrap();
-    ledger::append(connection, CUSTOMER, Some(account), &account.deposit(balance).unwrap()).await.unwrap();
+    let connection = &mut *database.pool().acquire().await.unwrap();
+    let account = ledger::append(&mut *connection, CUSTOMER, None, &Entry::Opened { balance: euros(0) }).await.unwrap();
+    ledger::append(&mut *connection, CUSTOMER, Some(account), &account.deposit(balance).unwrap()).await.unwrap();
 }
 
 async fn account(database: &TestDatabase) -> Option<Account> {
-    ledger::load(&mut database.pool().acquire().await.unwrap(), CUSTOMER).await.unwrap()
+    ledger::load(&mut *database.pool().acquire().await.unwrap(), CUSTOMER).await.unwrap()
 }
 
 async fn balance(database: &TestDatabase) -> i64 {

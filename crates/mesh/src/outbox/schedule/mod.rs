@@ -179,7 +179,7 @@ mod tests {
         }
         for (root, expected) in [(&*one, &["own", "other_key"][..]), (&two, &["other_flow"]), ("BK-7", &["code"])] {
             let (listed, _) = of_flows(database.pool(), &[root.to_owned()]).await.unwrap();
-            assert_eq!(listed.iter().map(|it| &it.event.event).collect::<Vec<_>>(), expected);
+            assert_eq!(listed.iter().map(|it| &it.event).collect::<Vec<_>>(), expected);
         }
     }
 }

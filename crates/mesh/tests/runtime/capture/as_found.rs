@@ -13,12 +13,12 @@ use super::{capture, replay_on};
 use crate::probe::{Answered, Opened, SERVICE, service};
 use crate::world::{World, database, execute};
 
-const TABLES: &str = "
+const TABLES: &str = r#"
     create table account (n integer primary key, owner text not null, balance integer not null, price integer not null,
                           password_hash text default 'hush', otp char(4) default 'hush',
                           api_key uuid unique default '11111111-2222-4333-8444-555555555555',
                           settings jsonb default '{"credentials": ["hush, and long enough for a hash"]}');
-    create table purchase (number serial primary key, id uuid not null unique);";
+    create table purchase (number serial primary key, id uuid not null unique);"#;
 
 /// Takes this fee from an account, and inserts a row whose key is only in its event.
 struct Buy(i32);

@@ -18,7 +18,7 @@ fn reserved() -> Reservation {
 }
 
 async fn stored(connection: &mut PgConnection) -> Option<Reservation> {
-    lock(connection, ORDER).await.unwrap()
+    lock(&mut *connection, ORDER).await.unwrap()
 }
 
 #[tokio::test]
@@ -34,14 +34,14 @@ async fn every_path_through_the_states_is_stored_and_read_back() {
     ];
     for path in paths {
         let database = database().await;
-        let connection = &mut database.pool().acquire().await.unwrap();
-        assert_eq!(stored(connection).await, None);
-        insert(connection, ORDER, &path[0]).await.unwrap();
-        assert_eq!(stored(connection).await.as_ref(), Some(&path[0]));
+        let connection = &mut *database.pool().acquire().await.unwrap();
+        assert_eq!(stored(&mut *connection).await, None);
+        insert(&mut *connection, ORDER, &path[0]).await.unwrap();
+        assert_eq!(stored(&mut *connection).await.as_ref(), Some(&path[0]));
         for step in path.windows(2) {
-            advance(connection, ORDER, &step[0], &step[1]).await.unwrap();
-            assert_eq!(stored(connection).await.as_ref(), Some(&step[1]));
-            let again = advance(connection, ORDER, &step[0], &step[1]).await;
+            advance(&mut *connection, ORDER, &step[0], &step[1]).await.unwrap();
+            assert_eq!(stored(&mut *connection).await.as_ref(), Some(&step[1]));
+            let again = advance(&mut *connection, ORDER, &step[0], &step[1]).await;
             assert!(matches!(again, Err(sqlx::Error::RowNotFound)), "{step:?} twice: {again:?}");
         }
     }
@@ -50,7 +50,7 @@ async fn every_path_through_the_states_is_stored_and_read_back() {
 #[tokio::test]
 async fn a_locked_order_makes_others_wait() {
     let database = database().await;
-    insert(&mut database.pool().acquire().await.unwrap(), ORDER, &noted()).await.unwrap();
+    insert(&mut *database.pool().acquire().await.unwrap(), ORDER, &noted()).await.unwrap();
     let mut first = impatient(&database).await;
     assert_eq!(lock(&mut *first, ORDER).await.unwrap(), Some(noted()));
     assert_eq!(violation(lock(&mut *impatient(&database).await, ORDER).await).0, "55P03");
@@ -59,17 +59,17 @@ async fn a_locked_order_makes_others_wait() {
 #[tokio::test]
 async fn a_second_insert_for_an_order_is_a_unique_violation() {
     let database = database().await;
-    let connection = &mut database.pool().acquire().await.unwrap();
-    insert(connection, ORDER, &noted()).await.unwrap();
-    let second = insert(connection, ORDER, &Reservation::Paid).await;
+    let connection = &mut *database.pool().acquire().await.unwrap();
+    insert(&mut *connection, ORDER, &noted()).await.unwrap();
+    let second = insert(&mut *connection, ORDER, &Reservation::Paid).await;
     assert_eq!(violation(second), ("23505".to_owned(), Some("reservation_pkey".to_owned())));
 }
 
 #[tokio::test]
 async fn constraints_reject_invalid_reservations() {
     let database = database().await;
-    let connection = &mut database.pool().acquire().await.unwrap();
-    insert(connection, ORDER, &reserved()).await.unwrap();
+    let connection = &mut *database.pool().acquire().await.unwrap();
+    insert(&mut *connection, ORDER, &reserved()).await.unwrap();
     let cases = [
         ("update reservation set state = 'failed'", "reservation_reservation_id_check"),
         ("update reservation set reservation_id = null", "reservation_reservation_id_check"),
