@@ -92,7 +92,7 @@ fn checks<'a>(report: &'a Value, state: &str) -> Vec<&'a str> {
 async fn a_sound_project_passes_every_check_without_a_waiver() {
     let report = planted("none").await.json(0, "explore flow.jsonl").await;
     assert_eq!(checks(&report, "not_needed"), ["sql", "races"], "{report:#}");
-    assert_eq!(checks(&report, "made").len(), 11, "{report:#}");
+    assert_eq!(checks(&report, "made").len(), 12, "{report:#}");
     assert_eq!(report["flows"][0]["findings"], json!([]));
     assert_eq!(report["flows"][0]["ignored_columns"], json!(["cloud/invoice.nonce", "cloud/quota.changes"]));
     assert_eq!(report["events_not_reached"], json!([]));
@@ -157,6 +157,20 @@ async fn undos_in_the_wrong_sequence_break_a_stated_rule() {
         "{printed}"
     );
     assert!(printed.find("publishes QuotaReleased") < printed.find("publishes VmDeleted"), "{printed}");
+}
+
+/// The write on another connection sets only a time, which no comparison of two orders counts.
+#[tokio::test]
+async fn a_write_that_outlives_a_rollback_fails_unless_its_column_is_waived() {
+    let project = planted("connection").await;
+    let report = project.json(1, SHORT).await;
+    assert_eq!(checks(&report, "failed"), ["rollbacks"]);
+    let problem = report["flows"][0]["problems"][0].as_str().unwrap();
+    let expected = "cloud/reserve-quota fails on EnvRequested: a rollback leaves cloud/quota changed";
+    assert!(problem.starts_with(expected), "{problem}");
+
+    set(&project, "waive", json!({ "rows": { "cloud/quota.changed_at": "it notes each attempt" } }));
+    assert!(checks(&project.json(0, SHORT).await, "made").contains(&"rollbacks"));
 }
 
 /// The sagas guide quotes this project.

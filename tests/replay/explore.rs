@@ -144,6 +144,16 @@ async fn a_duplicate_with_an_effect_is_found() {
 }
 
 #[tokio::test]
+async fn a_write_outside_the_transaction_is_found_in_the_branch_that_makes_it() {
+    let project = project::with_bug("second-connection");
+    project.write("notes.sql", "create table refund_note (id serial)");
+    let load = format!("payments={}", project.path("notes.sql"));
+    project.expect(1, &["explore", &flow("out_of_stock"), "--load", &load]).await.assert_printed(
+        "payments/refund-failed-order fails on InventoryFailed: a rollback leaves payments/refund_note changed",
+    );
+}
+
+#[tokio::test]
 async fn a_check_in_sql_finds_a_refund_that_the_ledger_lacks() {
     let printed = with_ledger_check(project::with_bug("wrong-refund"))
         .expect(1, &["explore", &flow("out_of_stock")])

@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 pub(crate) enum Check {
     Handlers,
     Duplicates,
+    Rollbacks,
     Capture,
     Ends,
     Undos,
@@ -68,9 +69,10 @@ pub(crate) enum State {
 }
 
 impl Check {
-    pub(crate) const ALL: [Self; 13] = [
+    pub(crate) const ALL: [Self; 14] = [
         Self::Handlers,
         Self::Duplicates,
+        Self::Rollbacks,
         Self::Capture,
         Self::Ends,
         Self::Undos,
@@ -89,6 +91,7 @@ impl Check {
         match self {
             Self::Handlers => "no subscriber or request fails",
             Self::Duplicates => "a second delivery has no effect",
+            Self::Rollbacks => "a step that is rolled back leaves no row changed",
             Self::Capture => "some order goes as the capture did",
             Self::Ends => "each flow ends in one way, or rests",
             Self::Undos => "no effect or undo repeats, and a failed flow undoes its effects",
@@ -108,6 +111,7 @@ impl Check {
         match self {
             Self::Handlers | Self::Stalls => "no step ran",
             Self::Duplicates => "no event was delivered",
+            Self::Rollbacks => "no step that claims or publishes wrote to a table of yours",
             Self::Capture => "the capture has more rounds than --rounds",
             Self::Ends => "every order goes on with a recurring event",
             Self::Undos => "no order published an event that is marked as an effect",

@@ -27,6 +27,8 @@ const PREPARE: &str = "
     set session_replication_role = replica;
     set jit = off";
 
+const REFUSAL: &str = include_str!("database/refusal.sql");
+
 /// The service's own tables, and those of the runtime that a step writes.
 ///
 /// A time between now and the moment of a comparison was read from the clock. It is left out, or no two states would be equal.
@@ -144,7 +146,9 @@ pub(crate) struct Database {
 impl Database {
     pub(crate) async fn open(url: &str) -> anyhow::Result<Self> {
         let mut connection = PgConnection::connect(url).await?;
-        sqlx::raw_sql(PREPARE).execute(&mut connection).await?;
+        for sql in [PREPARE, REFUSAL] {
+            sqlx::raw_sql(sql).execute(&mut connection).await?;
+        }
         let tables: Vec<Table> = sqlx::query_as(TABLES).fetch_all(&mut connection).await?;
         let sorted =
             |values: &str, table: &str| format!("array(select row({values})::text from {table} t order by 1)::text");
@@ -195,6 +199,17 @@ impl Database {
         }
         self.current = snapshot.clone();
         Ok(())
+    }
+
+    /// Makes the commit of every step fail, until [`Database::allow_commits`].
+    pub(crate) async fn refuse_commits(&mut self) -> sqlx::Result<()> {
+        sqlx::query("select setval('mesh.refusal', 1)").execute(&mut self.connection).await.map(drop)
+    }
+
+    /// Returns whether a step was refused meanwhile.
+    pub(crate) async fn allow_commits(&mut self) -> sqlx::Result<bool> {
+        let allow = "select last_value = 2, setval('mesh.refusal', 0) from mesh.refusal";
+        sqlx::query_scalar(allow).fetch_one(&mut self.connection).await
     }
 
     /// Removes all traces of earlier flows.

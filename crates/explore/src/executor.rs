@@ -9,9 +9,10 @@ use std::time::Duration;
 use replay::{Delivery, Flow, StoredEvent};
 use serde_json::Value;
 
-use crate::calls::Calls;
+use crate::checks::Checks;
 use crate::database::Snapshot;
 use crate::events::name_of;
+use crate::rollback::{self, Rollback};
 use crate::runner::{Ran, Refusal, Runner, Task};
 use crate::steps::{Action, Step, Steps};
 
@@ -56,7 +57,7 @@ pub(crate) struct Executor<'a> {
     pub(crate) runner: &'a mut Runner,
     pub(crate) steps: Steps,
     pub(crate) contents: Vec<Content>,
-    calls: &'a Calls,
+    checks: &'a Checks,
     captured: &'a Flow,
     known: HashMap<(usize, String, Vec<usize>), usize>,
     outcomes: HashMap<(usize, Action), Rc<Outcomes>>,
@@ -64,19 +65,34 @@ pub(crate) struct Executor<'a> {
     callers: HashMap<(String, String), bool>,
     /// The subscribers that have had a duplicate.
     duplicated: HashSet<usize>,
+    /// The [behaviours](Task::behaviour) that need no further rollback.
+    rolled_back: HashSet<String>,
+    /// Whether some step was rolled back, and left nothing.
+    pub(crate) has_clean_rollback: bool,
 }
 
 impl<'a> Executor<'a> {
     /// The first contents are `start`, one for each of the services of `steps`.
     pub(crate) fn new(
         runner: &'a mut Runner,
-        (calls, captured): (&'a Calls, &'a Flow),
+        (checks, captured): (&'a Checks, &'a Flow),
         steps: Steps,
         start: Vec<Snapshot>,
     ) -> Self {
         let contents = start.into_iter().map(|snapshot| Content { snapshot, ..Content::default() }).collect();
-        let (known, outcomes, callers, duplicated) = Default::default();
-        Self { runner, steps, contents, calls, captured, known, outcomes, callers, duplicated }
+        Self {
+            runner,
+            steps,
+            contents,
+            checks,
+            captured,
+            known: HashMap::new(),
+            outcomes: HashMap::new(),
+            callers: HashMap::new(),
+            duplicated: HashSet::new(),
+            rolled_back: HashSet::new(),
+            has_clean_rollback: false,
+        }
     }
 
     /// The outcomes of a step that has run before.
@@ -91,7 +107,7 @@ impl<'a> Executor<'a> {
         if !self.callers.contains_key(&caller) {
             match self.runner.run(&from, &task).await? {
                 Ok(ran) => {
-                    self.calls.refuse_unused(&task, &ran)?;
+                    self.checks.calls.refuse_unused(&task, &ran)?;
                     outcomes.all.push(self.outcome((&from, &earlier), step, task.clone(), ran).await?);
                 }
                 Err(Refusal::Declined(why)) => outcomes.declined = Some(why),
@@ -104,13 +120,13 @@ impl<'a> Executor<'a> {
         }
         outcomes.calls_outside = self.callers.contains_key(&caller);
         let results: Vec<Value> = match self.callers.get(&caller) {
-            Some(can_give_up) => self.calls.results(self.captured, &task, *can_give_up),
+            Some(can_give_up) => self.checks.calls.results(self.captured, &task, *can_give_up),
             None => Vec::new(),
         };
         for result in results {
             let task = Task { call: Some(result), ..task.clone() };
             if let Ok(ran) = self.runner.run(&from, &task).await? {
-                self.calls.refuse_unreadable(&task, &ran)?;
+                self.checks.calls.refuse_unreadable(&task, &ran)?;
                 outcomes.all.push(self.outcome((&from, &earlier), step, task, ran).await?);
             }
         }
@@ -158,6 +174,27 @@ impl<'a> Executor<'a> {
         Ok((self.runner.database(service)?.without(snapshot, event, subscriber).await?, others))
     }
 
+    /// What a step leaves if it is rolled back. Once for each behaviour is enough, where every step would double the search's time.
+    async fn left_by_rollback(
+        &mut self,
+        from: &Snapshot,
+        task: &Task,
+        published: &[StoredEvent],
+        changed: &[String],
+    ) -> anyhow::Result<Option<String>> {
+        let behaviour = task.behaviour(published, changed);
+        if self.rolled_back.contains(&behaviour) {
+            return Ok(None);
+        }
+        match rollback::check(self.runner, &self.checks.waivers.rows, from, task, changed).await? {
+            Rollback::Left(left) => return Ok(Some(left)),
+            Rollback::Clean => self.has_clean_rollback = true,
+            Rollback::NotNeeded => {}
+        }
+        self.rolled_back.insert(behaviour);
+        Ok(None)
+    }
+
     async fn outcome(
         &mut self,
         (from, earlier): (&Snapshot, &[Step]),
@@ -178,6 +215,10 @@ impl<'a> Executor<'a> {
                 let task = self.task(repeated);
                 problem = self.runner.duplicate(&snapshot, &task).await?.map(|effect| self.problem(repeated, &effect));
             }
+        }
+        if problem.is_none() {
+            let left = self.left_by_rollback(from, &task, &events.published, &changed).await?;
+            problem = left.map(|left| self.problem(step, &left));
         }
         let database = self.runner.databases.get(&task.service);
         let keeps_ids = events.published.iter().map(|event| event.id().to_string()).any(|id| {

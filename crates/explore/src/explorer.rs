@@ -128,7 +128,7 @@ impl<'a> Explorer<'a> {
             values.add_given(&String::from_utf8_lossy(&event.raw().body));
         }
         Self {
-            executor: Executor::new(runner, (&checks.calls, captured), steps, start),
+            executor: Executor::new(runner, (checks, captured), steps, start),
             checks,
             captured,
             budget,
@@ -154,6 +154,11 @@ impl<'a> Explorer<'a> {
     /// The services in which `mesh.key_order` has ruled out an order.
     pub(crate) fn narrowed(&self) -> BTreeSet<String> {
         self.executor.steps.narrowed()
+    }
+
+    /// Whether some step was rolled back, and left nothing.
+    pub(crate) fn has_clean_rollback(&self) -> bool {
+        self.executor.has_clean_rollback
     }
 
     /// Writes down a path that the search has taken.

@@ -169,6 +169,7 @@ impl Exploration<'_> {
         findings.extend(explorer.find_unpaired_undos());
         findings.extend(stalls.suspicion);
         findings.extend(explorer.take_undecided_columns());
+        coverage.made_if(Check::Rollbacks, explorer.has_clean_rollback());
         coverage::of_standstills(&standstills, &explorer.reached, &self.checks.roles, &mut coverage);
         coverage::of_ends(&ends, searched.interleavings.all(), &explorer.reached, &mut coverage);
 

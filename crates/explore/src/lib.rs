@@ -18,6 +18,7 @@ mod precedence;
 mod progress;
 mod races;
 mod report;
+mod rollback;
 mod rows;
 mod run;
 mod runner;

@@ -80,6 +80,12 @@ impl Task {
         Some(json!({ "mesh.event": event, "mesh.subscriber": self.name, "mesh.result": result }))
     }
 
+    /// Equal for steps that take the same way through the same code, as far as their events and their `changed` tables show.
+    pub(crate) fn behaviour(&self, published: &[StoredEvent], changed: &[String]) -> String {
+        let types = BTreeSet::from_iter(published.iter().map(|event| event.metadata().event_type.to_string()));
+        format!("{}/{} {types:?} {changed:?}", self.service, self.name)
+    }
+
     /// The request that has to precede [`Task::request`].
     pub(crate) fn import(&self) -> Option<Request> {
         let mut state = Sections::default();
@@ -189,10 +195,23 @@ impl Runner {
         Ok(published.or(ran.changed.first().map(|table| format!("{DUPLICATE} changes the table {table}"))))
     }
 
-    /// Sends a task to a service that is rewound to `from`.
+    /// Makes an attempt whose commit fails, and returns the database after it. None if it had no transaction that claims or
+    /// publishes. It is no part of the search, so it does not count against `--budget`.
+    pub(crate) async fn roll_back(&mut self, from: &Snapshot, task: &Task) -> anyhow::Result<Option<Snapshot>> {
+        self.database(&task.service)?.refuse_commits().await?;
+        let (_, ran) = self.send_uncounted(from, task, false).await?;
+        let was_refused = self.database(&task.service)?.allow_commits().await?;
+        Ok(was_refused.then_some(ran.snapshot))
+    }
+
     async fn send(&mut self, from: &Snapshot, task: &Task, again: bool) -> anyhow::Result<(Reply, Ran)> {
         self.steps_run += 1;
         self.status.count_step();
+        self.send_uncounted(from, task, again).await
+    }
+
+    /// Sends a task to a service that is rewound to `from`.
+    async fn send_uncounted(&mut self, from: &Snapshot, task: &Task, again: bool) -> anyhow::Result<(Reply, Ran)> {
         self.database(&task.service)?.restore(from).await?;
         if let Some(import) = task.import() {
             self.mesh.send(&task.service, import).await?;

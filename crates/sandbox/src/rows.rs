@@ -2,7 +2,7 @@
 
 mod comparer;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use envelope::json::Json;
 use sqlx::{AssertSqlSafe, PgConnection, SqlSafeStr, SqlStr};
@@ -102,6 +102,12 @@ impl Rows {
 }
 
 impl Unstable {
+    /// Takes these columns of a table for unstable, also in whether they are null.
+    pub fn of_columns(table: &str, columns: &BTreeSet<String>) -> Self {
+        let ignored = columns.iter().flat_map(|column| [column.clone(), format!("{column}{IS_NULL}")]).collect();
+        Self([(table.to_owned(), Comparer { ignored })].into())
+    }
+
     /// Notes where the results of two runs of the same code differ.
     pub fn learn(&mut self, one: &Rows, other: &Rows) {
         for table in one.0.keys().chain(other.0.keys().filter(|table| !one.0.contains_key(*table))) {

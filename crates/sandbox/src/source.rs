@@ -1,7 +1,6 @@
 //! A file to replay. A large one is read in parts, so that memory does not grow with it.
 
 use std::fs::File;
-use std::io::BufReader;
 use std::path::{Path, PathBuf};
 
 use cli_base::outcome::Failure;
@@ -42,7 +41,9 @@ impl Source {
         }
         let named = |error| unusable(&self.path, &error);
         let file = File::open(&self.path).map_err(FileError::Io).map_err(named)?;
-        Ok(Box::new(Parts::new(envelope::text::reader(file), FLOWS_MAX).map_err(named)?.map(move |part| part.map_err(named))))
+        Ok(Box::new(
+            Parts::new(envelope::text::reader(file), FLOWS_MAX).map_err(named)?.map(move |part| part.map_err(named)),
+        ))
     }
 }
 

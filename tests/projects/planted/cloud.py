@@ -1,5 +1,8 @@
 """Keeps each team's quota, and has a provider create the machines."""
 
+import os
+
+import psycopg
 from sagamesh import Call, Service
 from sagamesh.psycopg import Psycopg, Tx
 
@@ -10,8 +13,12 @@ mesh = Service("cloud", Psycopg(), events=ev, schema="cloud.sql")
 CHANGE_QUOTA = "update quota set used = used + %s, changes = changes + 1, changed_at = now() where team = %s"
 
 
-@mesh.subscriber()
+# With one attempt, a rollback by `explore` makes a dead letter, which must leave no trace either.
+@mesh.subscriber(attempts=1)
 def reserve_quota(tx: Tx[ev.QuotaReserved], event: ev.EnvRequested) -> None:
+    if "connection" in BUGS:
+        with psycopg.connect(os.environ["MESH_DATABASE_URL"]) as other:
+            other.execute("update quota set changed_at = now()")
     tx.db.execute(CHANGE_QUOTA, [event.cpus, event.team])
     tx.db.execute("insert into share values (%s, %s, %s)", [event.env, event.team, event.cpus])
     tx.db.execute("insert into journal (env, entry) values (%s, 'quota')", [event.env])

@@ -41,6 +41,7 @@ async fn main() -> ExitCode {
         "no-tombstone" => charges(payments).subscribe(NoTombstone),
         "deferred-refund" => charges(payments).subscribe(DeferredRefund).subscribe(RefundCancelledOrder),
         "assumed-payment" => charges(payments).subscribe(RefundFailedOrder).subscribe(AssumedPayment),
+        "second-connection" => charges(payments).subscribe(SecondConnection).subscribe(RefundCancelledOrder),
         "eager-join" | "unnoticed-deadline" => orders,
         "pruned-inbox" => orders.subscribe(PruneInbox),
         _ => return ExitCode::from(2),
@@ -133,6 +134,18 @@ async fn lost_amount(tx: &mut Tx, received: Received<InventoryFailed>) -> Result
     let update = sqlx::query("update payment set amount = 1 where order_id = $1").bind(received.event.order_id);
     let handled = RefundFailedOrder.handle(tx, received).await?;
     update.execute(&mut *tx).await?;
+    Ok(handled)
+}
+
+/// The bug: writes on a connection of its own, and only for an order that was charged.
+#[subscriber("refund-failed-order")]
+async fn second_connection(tx: &mut Tx, received: Received<InventoryFailed>) -> Result<Handled, Failure> {
+    let handled = RefundFailedOrder.handle(tx, received).await?;
+    if matches!(handled, Handled::Compensated(_)) {
+        let pool = sqlx::PgPool::connect(&std::env::var("MESH_DATABASE_URL").context("no database")?).await?;
+        sqlx::query("insert into refund_note default values").execute(&pool).await?;
+        pool.close().await;
+    }
     Ok(handled)
 }
 

@@ -12,6 +12,7 @@ use crate::checks::{Problem, Undone, problems_of};
 use crate::events::{first_versions, name_of};
 use crate::executor::Outcome;
 use crate::finding::Finding;
+use crate::rollback::ROLLBACK;
 use crate::run::Named;
 use crate::runner::DUPLICATE;
 use crate::search::{Choice, System, Verdict};
@@ -95,12 +96,20 @@ impl Reached {
     }
 }
 
+/// The check that has found this problem of a step.
+fn check_of_step(problem: &str) -> Check {
+    if problem.contains(ROLLBACK) {
+        Check::Rollbacks
+    } else if problem.contains(DUPLICATE) {
+        Check::Duplicates
+    } else {
+        Check::Handlers
+    }
+}
+
 impl Explorer<'_> {
     pub(super) async fn judge(&mut self, state: &State, path: &[Choice<Step>]) -> anyhow::Result<Verdict> {
-        let of_step = |text: String| Problem {
-            check: if text.contains(DUPLICATE) { Check::Duplicates } else { Check::Handlers },
-            text,
-        };
+        let of_step = |text: String| Problem { check: check_of_step(&text), text };
         let mut problems = Vec::from_iter(self.failed_steps(state).into_iter().map(of_step));
         if let Some(refusal) = self.declined(state).filter(|_| path.is_empty()) {
             problems.extend(problems_of(Check::Handlers, [refusal, LACKS_ROWS.to_owned()]));

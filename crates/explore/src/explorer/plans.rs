@@ -55,11 +55,9 @@ struct Edge<'a> {
 struct Graph<'a>(BTreeMap<usize, Vec<Edge<'a>>>);
 
 impl Plan {
-    /// Equal for steps that take the same way through the same code, as far as that shows.
+    /// See [`Task::behaviour`](crate::runner::Task::behaviour).
     pub(crate) fn behaviour(step: &Outcome) -> String {
-        let published: BTreeSet<String> =
-            step.published.iter().map(|event| event.metadata().event_type.to_string()).collect();
-        format!("{}/{} {published:?} {:?}", step.task.service, step.task.name, step.changed)
+        step.task.behaviour(&step.published, &step.changed)
     }
 
     /// Whether any of the changed tables is the service's own, and not one of the runtime.

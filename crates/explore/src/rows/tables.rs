@@ -19,7 +19,7 @@ pub(crate) struct Table {
     pub(crate) layout: Layout,
     /// `<service>/<table>`.
     pub(crate) name: String,
-    waived_columns: BTreeSet<String>,
+    pub(crate) waived_columns: BTreeSet<String>,
 }
 
 /// Columns by the name of their table.

@@ -58,6 +58,9 @@ impl fmt::Display for Rehearsals {
             }
         }
         let count: usize = self.services.iter().map(|reply| reply.content.letters.len()).sum();
-        write!(f, "rehearsed {count} dead letters; nothing was changed")
+        write!(
+            f,
+            "rehearsed {count} dead letters, and rolled back their transactions; a write or a call outside those is not undone"
+        )
     }
 }
