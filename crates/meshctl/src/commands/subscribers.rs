@@ -22,7 +22,10 @@ pub(crate) use retire::Retirement;
 /// The subcommands of `subscribers`.
 #[derive(Debug, Clone, Subcommand)]
 pub(crate) enum Verb {
-    /// List subscribers with their pauses, rate limits and parked deliveries
+    /// List subscribers with their pauses, rate limits and parked deliveries, and say which run alone, and why
+    ///
+    /// A subscriber runs alone once a replica has found that it cannot share a transaction. Each replica finds that out under load,
+    /// and the list has what one of them knows.
     List {
         /// Only this service [default: all]
         service: Option<String>,

@@ -43,7 +43,7 @@ impl Observer {
     }
 }
 
-fn state(service: &str, Subscriber { name, pause, rate_limit, parked, .. }: Subscriber) -> SubscriberState {
+fn state(service: &str, Subscriber { name, pause, rate_limit, parked, runs_alone, .. }: Subscriber) -> SubscriberState {
     let state = pause.as_ref().map_or("running", |pause| if pause.for_rebuild { "rebuilding" } else { "paused" });
     let since = pause.as_ref().map(|pause| Time(pause.since));
     let (who, reason) = pause.map(|pause| (pause.who, pause.reason)).unzip();
@@ -56,5 +56,6 @@ fn state(service: &str, Subscriber { name, pause, rate_limit, parked, .. }: Subs
         since,
         rate_limit,
         parked,
+        runs_alone,
     }
 }

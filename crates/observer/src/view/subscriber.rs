@@ -25,6 +25,8 @@ pub struct SubscriberState {
     pub rate_limit: Option<String>,
     /// Its parked deliveries.
     pub parked: u64,
+    /// Why it shares no transaction, if the replica that answered has found that it cannot.
+    pub runs_alone: Option<String>,
 }
 
 /// Pauses or resumes a subscriber.

@@ -93,6 +93,11 @@ impl fmt::Display for Listed {
         }
         f.write_str(&table("", rows))?;
         for reply in &self.services {
+            for it in &reply.content.subscribers {
+                if let Some(reason) = &it.runs_alone {
+                    write!(f, "\n{}/{} runs alone: {}", reply.service, Escaped(&it.name), Escaped(reason))?;
+                }
+            }
             for omission in &reply.content.omissions {
                 write!(f, "\n{}/{}: {}", reply.service, Escaped(&omission.name), Escaped(&omission.detail))?;
             }

@@ -1,4 +1,4 @@
-//! Tests `subscribers` and `dead redrive --rehearse` against a running service that has only its own NATS permissions.
+//! Tests `subscribers`, `dead redrive --rehearse` and `doctor` against a running service that has only its own NATS permissions.
 
 use events::PaymentDeclined;
 use mesh::config::Config;
@@ -8,9 +8,10 @@ use mesh::{Failure, Handled, Tx, publishes, subscriber};
 use super::dead_letters::{decline, place};
 use super::*;
 
+/// It reads the transaction's id, so it cannot share one.
 #[subscriber("list-declines", publishes![], reset = clear)]
 async fn list_declines(tx: &mut Tx, _: PaymentDeclined) -> Result<Handled, Failure> {
-    sqlx::query("insert into decline values (1)").execute(&mut *tx).await?;
+    sqlx::query("insert into decline select 1 where txid_current() > 0").execute(&mut *tx).await?;
     Ok(Handled::Effect)
 }
 
@@ -39,6 +40,8 @@ async fn a_subscriber_is_paused_rehearsed_resumed_and_rebuilt() {
     let mut config = Config::new(database.url().parse().unwrap(), nats.url());
     config.process.listen = ([127, 0, 0, 1], 0).into();
     config.process.nats_creds = Some(nats.creds_file("orders").unwrap().into());
+    // One delivery that hangs then has all that its subscriber may get.
+    config.process.concurrency = 2;
     let running = Running::start(service(), config).await.unwrap();
 
     let pause = "subscribers pause orders cancel-declined-order --who kim --because an\naudit";
@@ -52,17 +55,20 @@ async fn a_subscriber_is_paused_rehearsed_resumed_and_rebuilt() {
         ("doctor", "warning  orders/close-day: runs were left out", 1),
         ("subscribers list orders", "orders/close-day: runs were left out", 0),
         ("dead redrive --service orders --rehearse", "would publish orders.order_cancelled.v1: {", 0),
+        ("dead redrive --service orders --rehearse", "a write or a call outside those is not undone", 0),
         ("subscribers resume orders cancel-declined-order", "is running", 0),
         ("subscribers resume orders nobody", "there is no subscriber \"nobody\"", 1),
         ("subscribers rebuild orders cancel-declined-order", "it publishes orders.order_cancelled", 1),
         ("subscribers rebuild orders list-declines --dry-run", "1 messages of payments.payment_declined", 0),
         ("subscribers rebuild orders list-declines", "pass --yes", 2),
         ("subscribers rebuild orders list-declines --yes", "rebuild 1 has finished", 0),
+        ("subscribers list orders", "orders/list-declines runs alone: ", 0),
     ] {
         assert_eq!(until_printed(&caller, line, expected).await, code, "{line}");
     }
     let rows: Vec<i32> = sqlx::query_scalar("select n from decline").fetch_all(database.pool()).await.unwrap();
     assert_eq!(rows, [1]);
+    the_list_in_json_says_why_a_subscriber_runs_alone(&caller).await;
 
     let erase = "--yes --force --skip mesh-observer --skip payments --skip inventory --skip notifications";
     for (line, expected, code) in [
@@ -73,5 +79,20 @@ async fn a_subscriber_is_paused_rehearsed_resumed_and_rebuilt() {
     ] {
         assert_eq!(until_printed(&caller, line, expected).await, code, "{line}");
     }
+
+    let mut blocker = database.pool().begin().await.unwrap();
+    sqlx::raw_sql("lock table decline").execute(&mut *blocker).await.unwrap();
+    decline(&nats, place(&running).await, None).await;
+    assert_eq!(until_printed(&caller, "doctor", "connections are in use: 1 for list-declines").await, 1);
+    blocker.rollback().await.unwrap();
     running.stop().await.unwrap();
+}
+
+async fn the_list_in_json_says_why_a_subscriber_runs_alone(caller: &Caller) {
+    let (_, listed) = caller.run(&["subscribers", "list", "orders"]).await;
+    let subscribers = listed["services"][0]["subscribers"].as_array().unwrap();
+    let alone = Vec::from_iter(subscribers.iter().filter(|it| !it["runs_alone"].is_null()));
+    let [alone] = alone[..] else { unreachable!("{listed:#}") };
+    assert_eq!(alone["name"], "list-declines");
+    assert!(alone["runs_alone"].as_str().unwrap().contains("txid_current"), "{listed:#}");
 }
