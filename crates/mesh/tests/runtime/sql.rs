@@ -1,6 +1,7 @@
 //! The SQL function `mesh.publish` writes the same rows, and refuses the same input, as `Tx::publish`.
 
 mod libraries;
+mod plain;
 
 use envelope::{Event, Metadata, RawMessage, bucket, ids, peek};
 use mesh::Subscriber;

@@ -42,8 +42,7 @@ pub trait Saga: Default + Serialize + DeserializeOwned + Send + Sync + 'static {
     /// When the database fails, or the stored state cannot be decoded.
     fn load<'e>(db: impl PgExecutor<'e>, key: &str) -> impl Future<Output = sqlx::Result<Option<Self>>> + Send {
         async move {
-            let row = table::read(db, Self::NAME, key).await?;
-            let Some((json, version)) = row.and_then(|row| Some((row.state?, row.version))) else { return Ok(None) };
+            let Some((json, version)) = table::read_state(db, Self::NAME, key).await? else { return Ok(None) };
             let state = codec::decode(&json, version, Self::VERSION, Self::UPCASTS);
             state.map(Some).map_err(sqlx::Error::decode)
         }

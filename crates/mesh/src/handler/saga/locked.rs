@@ -1,6 +1,6 @@
 //! The states that a transaction has locked, from loading to saving.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, HashMap};
 
 use anyhow::{Context, anyhow};
 use envelope::{KEY_BYTES_MAX, Metadata};
@@ -12,13 +12,17 @@ use super::definition::Saga;
 use super::outline::SagaOutline;
 use super::table::{self, Changes, Row};
 use crate::handler::failure::Failure;
+use crate::outbox::schedule::changes::spellings;
 
 /// Locked states as JSON, whatever language the steps are in.
 pub(super) struct LockedRows {
+    /// By their stored keys.
     entries: BTreeMap<String, Entry>,
+    /// The stored key of each UUID that a step spells differently.
+    respelled: HashMap<String, String>,
     /// See [`Changes::found`].
     found: Vec<(Uuid, Row)>,
-    /// The keys whose sagas these steps have ended.
+    /// The keys whose sagas these steps have ended, in all their spellings.
     ended: Vec<String>,
     /// The events whose steps ran at or after an end, which does not cancel what they have scheduled.
     spared: Vec<Uuid>,
@@ -49,33 +53,35 @@ impl LockedRows {
     pub(super) async fn load(db: &mut PgConnection, saga: &str, keys: &[String]) -> Result<Self, Failure> {
         keys.iter().try_for_each(|key| check_key(saga, key))?;
         let rows = table::lock(db, saga, keys).await?;
+        let differing = keys.iter().zip(&rows).filter(|(key, row)| **key != row.key);
+        let respelled = differing.map(|(key, row)| (key.clone(), row.key.clone())).collect();
         let entries = rows.into_iter().map(|row| (row.key.clone(), Entry { row, has_ended: false })).collect();
-        Ok(Self { entries, found: Vec::new(), ended: Vec::new(), spared: Vec::new() })
+        Ok(Self { entries, respelled, found: Vec::new(), ended: Vec::new(), spared: Vec::new() })
+    }
+
+    fn stored_key<'a>(&'a self, key: &'a str) -> &'a str {
+        self.respelled.get(key).map_or(key, String::as_str)
     }
 
     pub(super) fn entry(&mut self, key: &str) -> anyhow::Result<&mut Entry> {
-        self.entries.get_mut(key).context("the saga's state was not locked")
+        let stored_key = self.stored_key(key).to_owned();
+        self.entries.get_mut(&stored_key).context("the saga's state was not locked")
     }
 
     /// Accepts the state that the step for `event` left. Returns whether it differs from the stored one.
     pub(super) fn put(&mut self, key: &str, event: &Metadata, state: NewState) -> Result<bool, Failure> {
         let Entry { row, has_ended } = self.entry(key)?;
         let is_changed = state.json != row.state;
-        let new = Row { key: key.to_owned(), state: state.json, version: state.version.into(), steps: row.steps + 1 };
+        let new = Row { key: row.key.clone(), state: state.json, version: state.version.into(), steps: row.steps + 1 };
         let (found, had_ended) = (std::mem::replace(row, new), std::mem::replace(has_ended, state.has_ended));
         self.found.push((event.occurrence(), found));
         if state.has_ended && !had_ended {
-            self.ended.push(key.to_owned());
+            self.ended.extend(spellings(key));
         }
-        if state.has_ended || self.ended.iter().any(|ended| ended == key) {
+        if state.has_ended || self.ended.iter().any(|ended| ended == self.stored_key(key)) {
             self.spared.push(event.id);
         }
         Ok(is_changed)
-    }
-
-    /// Makes the end of a saga also cancel what was scheduled under the other `spellings` of its key.
-    pub(super) fn respell_ended(&mut self, spellings: impl Fn(&str) -> BTreeSet<String>) {
-        self.ended = self.ended.iter().flat_map(|key| spellings(key)).collect();
     }
 
     pub(super) async fn save(
@@ -112,7 +118,7 @@ impl<S: Saga> Locked<S> {
     }
 
     pub(super) fn take(&mut self, key: &str) -> Result<S, Failure> {
-        if let Some(state) = self.decoded.remove(key) {
+        if let Some(state) = self.decoded.remove(self.rows.stored_key(key)) {
             return Ok(state);
         }
         let Entry { row, has_ended } = self.rows.entry(key)?;
@@ -124,7 +130,7 @@ impl<S: Saga> Locked<S> {
 
     /// Notes in a step's failure the state that the step has found.
     pub(super) fn noted(&self, key: &str, failure: Failure) -> Failure {
-        let stored = self.rows.entries.get(key).and_then(|entry| entry.row.state.as_deref());
+        let stored = self.rows.entries.get(self.rows.stored_key(key)).and_then(|entry| entry.row.state.as_deref());
         failure.given(stored.unwrap_or_default())
     }
 
@@ -135,7 +141,7 @@ impl<S: Saga> Locked<S> {
         let is_blank = self.rows.entry(key)?.row.state.is_none()
             && serde_json::to_string(&S::default()).is_ok_and(|blank| blank == json);
         let new = NewState { json: (!is_blank).then_some(json), version: S::VERSION, has_ended: state.has_ended() };
-        self.decoded.insert(key.to_owned(), state);
+        self.decoded.insert(self.rows.stored_key(key).to_owned(), state);
         self.rows.put(key, event, new)
     }
 

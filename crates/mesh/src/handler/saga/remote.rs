@@ -153,7 +153,6 @@ impl RemoteSaga {
             });
         }
         changes::apply(tx.connection().await?, &mut changes).await?;
-        rows.respell_ended(changes::spellings);
         rows.save(tx.connection().await?, &self.outline, subscriber).await?;
         Ok(handled)
     }

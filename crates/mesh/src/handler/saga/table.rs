@@ -1,5 +1,7 @@
 //! The statements on `mesh.saga_state`. Any number of steps take two: one locks and loads, and one saves.
 
+use serde::Deserialize;
+use serde_json::value::RawValue;
 use sqlx::{PgConnection, PgExecutor};
 use uuid::Uuid;
 
@@ -26,17 +28,24 @@ pub(crate) struct Changes<'a> {
     pub(crate) found: &'a [(Uuid, Row)],
 }
 
+/// A saga's row, which may have a UUID key in the other case.
 pub(crate) async fn read(db: impl PgExecutor<'_>, saga: &str, key: &str) -> sqlx::Result<Option<Row>> {
-    let select = sqlx::query_as!(
-        Row,
-        "select key, state::text, version, steps from mesh.saga_state where saga = $1 and key = $2",
-        saga,
-        key
-    );
-    select.fetch_optional(db).await
+    Ok(read_with_end(db, saga, key).await?.map(|(row, _)| row))
 }
 
-/// Like [`read`], and tells whether the saga had ended at its last step. The row may have a UUID key in the other case.
+/// The JSON and the version of a stored state. The statement is plain, so a handler that sends it keeps its batches.
+pub(super) async fn read_state(db: impl PgExecutor<'_>, saga: &str, key: &str) -> sqlx::Result<Option<(String, i32)>> {
+    #[derive(Deserialize)]
+    struct Stored {
+        state: Box<RawValue>,
+        version: i32,
+    }
+    let json = sqlx::query_scalar!(r#"select mesh.read_saga($1, $2) as "stored!""#, saga, key).fetch_one(db).await?;
+    let stored: Option<Stored> = serde_json::from_str(&json).map_err(sqlx::Error::decode)?;
+    Ok(stored.map(|stored| (stored.state.get().to_owned(), stored.version)))
+}
+
+/// Like [`read`], and tells whether the saga had ended at its last step.
 pub(crate) async fn read_with_end(db: impl PgExecutor<'_>, saga: &str, key: &str) -> sqlx::Result<Option<(Row, bool)>> {
     Ok(read_with_ends(db, saga, &[key.to_owned()]).await?.pop().flatten())
 }
@@ -64,21 +73,18 @@ pub(crate) async fn read_with_ends(
         .collect())
 }
 
-/// Locks and loads the states of `keys`. A missing row is created, because `for update` would not make two first steps wait for
-/// each other. The fixed order keeps two batches from deadlocking.
+/// Locks and loads a row for each of `keys`, in their order. All spellings of a UUID get the same row.
 pub(crate) async fn lock(db: &mut PgConnection, saga: &str, keys: &[String]) -> sqlx::Result<Vec<Row>> {
-    let upsert = sqlx::query_as!(
+    let lock = sqlx::query_as!(
         Row,
         r#"
-        insert into mesh.saga_state as s (saga, key)
-        select distinct $1, key from unnest($2::text[]) as key order by key
-        on conflict (saga, key) do update set steps = s.steps
-        returning key, state::text, version, steps
+        select key as "key!", state::text, version as "version!", steps as "steps!"
+        from mesh.lock_saga_rows($1, $2) order by place
         "#,
         saga,
         keys
     );
-    upsert.fetch_all(db).await
+    lock.fetch_all(db).await
 }
 
 /// The rows exist. An upsert finds them by index whatever the table's statistics are, which a join does not.
@@ -101,7 +107,8 @@ pub(crate) async fn save(db: &mut PgConnection, changes: &Changes<'_>) -> sqlx::
         insert into mesh.saga_state (saga, key, state, version, steps, quiet_from, keyed_by_field)
         select $1, key, state::json, version, steps,
                case when has_ended then greatest(now(), (
-                   select max(due_at) from (select due_at from mesh.scheduled where partition_key = n.key offset 0) s
+                   select max(due_at)
+                   from (select due_at from mesh.scheduled where partition_key = any (mesh.spellings(n.key)) offset 0) s
                )) end,
                case when has_ended then $13::text[] end
         from unnest((select $8::text[]), (select $9::text[]), (select $10::int[]), (select $11::bigint[]), (select $12::bool[]))

@@ -4,13 +4,14 @@ use mesh::prelude::*;
 use mesh::testing::{Running, SagaTest, TestBed};
 use mesh::{DeadReason, Verdict};
 use serde_json::{Value, json};
+use testkit::wait;
 use uuid::Uuid;
 
 use crate::fixtures::sagas::events::*;
 use crate::fixtures::sagas::trip::Trip;
 use crate::fixtures::sagas::{Tally, added};
 use crate::probe::service;
-use crate::world::{World, count, database, durable, execute, stream};
+use crate::world::{PATIENCE, World, count, database, durable, execute, stream};
 
 /// A later build's [`Tally`].
 #[derive(Default, serde::Serialize, serde::Deserialize)]
@@ -87,6 +88,29 @@ async fn a_state_that_is_unreadable_or_too_large_is_a_dead_letter_with_the_cause
         cause.ends_with("has `closed`, which this build would drop: set `version = 2` and add an upcast"),
         "{cause}"
     );
+}
+
+/// The open transaction has locked the saga as a library's step does, and its row is not visible yet.
+#[tokio::test]
+async fn all_spellings_of_a_uuid_have_one_state_even_if_their_first_steps_race() {
+    let (database, bed) = TestBed::start(service().saga::<Tally>()).await.unwrap();
+    let lower = "0198c0de-0000-7000-8000-00000000abcd";
+    let (upper, mixed) = (lower.to_uppercase(), lower.replace('a', "A"));
+    let mut first = database.pool().begin().await.unwrap();
+    let lock = sqlx::query("select mesh.lock_ordinary(jsonb_build_object('saga', 'tally', 'key', $1::text))");
+    lock.bind(&upper).execute(&mut *first).await.unwrap();
+    sqlx::query(r#"update mesh.saga_state set state = '{"text": "a"}'"#).execute(&mut *first).await.unwrap();
+    let commit_when_awaited = async {
+        let waiting =
+            "select count(*) from pg_stat_activity where datname = current_database() and wait_event_type = 'Lock'";
+        let has_rival = || async { (count(database.pool(), waiting).await > 0).then_some(()).ok_or("none yet") };
+        wait::until("a step waits for the saga", PATIENCE, has_rival).await.unwrap();
+        first.commit().await.unwrap();
+    };
+    let (second, ()) = tokio::join!(verdict(&bed, added(1, lower, "b")), commit_when_awaited);
+    assert_eq!([second, verdict(&bed, added(2, &mixed, "c")).await], [Verdict::Handled, Verdict::Handled]);
+    assert_eq!(Tally::load(database.pool(), lower).await.unwrap().unwrap().text, "abc");
+    assert_eq!(count(database.pool(), "select count(*) from mesh.saga_state").await, 1);
 }
 
 #[test]

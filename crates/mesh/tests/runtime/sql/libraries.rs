@@ -3,6 +3,7 @@
 mod batches;
 mod ordinary;
 mod set_based;
+mod snapshots;
 
 use envelope::ids;
 use serde_json::{Value, json};
@@ -20,6 +21,10 @@ const APPLY: &str = "select mesh.apply($1)";
 async fn call(db: &mut PgConnection, function: &'static str, argument: Value) -> Result<Value, String> {
     let result: String = sqlx::query_scalar(function).bind(argument.to_string()).fetch_one(db).await.map_err(state)?;
     Ok(serde_json::from_str(&result).unwrap())
+}
+
+async fn run(db: &mut PgConnection, statements: &'static str) -> Result<(), String> {
+    sqlx::raw_sql(statements).execute(db).await.map(drop).map_err(state)
 }
 
 fn state(error: sqlx::Error) -> String {
@@ -164,4 +169,26 @@ async fn nothing_is_claimed_during_a_rebuild_and_no_request_during_a_recovery() 
     assert_eq!(call(&mut tx, CLAIM, list).await.unwrap(), json!([null, null]));
     let refused = call(&mut tx, REQUEST, json!({ "operation": "open", "route": "POST /" })).await.unwrap();
     assert_eq!(refused["reply"]["status"], 503);
+}
+
+#[tokio::test]
+async fn the_deferred_triggers_of_a_rehearsal_see_the_settings_of_its_handler() {
+    let database = database().await;
+    let schema = "create schema tenant; create table tenant.note (n int); create table tenant.witness (settings text);
+        create function witness() returns trigger language plpgsql as $$ begin
+            insert into witness values (current_setting('search_path') || ' ' || current_setting('plan_cache_mode'));
+            perform mesh.publish('probe.answered.v1', 'late', '{}');
+            return null;
+        end $$;
+        create constraint trigger witness after insert on tenant.note initially deferred for each row execute function witness()";
+    execute(database.pool(), schema).await;
+    let mut tx = database.pool().begin().await.unwrap();
+    let list = tickets(&mut tx, &[7], json!({ "rehearsal": true })).await;
+    call(&mut tx, CLAIM, list).await.unwrap();
+    run(&mut tx, "set local search_path = tenant; insert into note values (1)").await.unwrap();
+    let applied = call(&mut tx, APPLY, json!({ "effects": [[publish(&json!({}))]] })).await.unwrap();
+    let keys: Vec<&Value> = applied["answer"]["events"].as_array().unwrap().iter().map(|event| &event["key"]).collect();
+    assert_eq!(json!([applied["commit"], keys]), json!([false, ["k", "late"]]));
+    let seen: String = sqlx::query_scalar("select settings from witness").fetch_one(&mut *tx).await.unwrap();
+    assert_eq!(seen, "tenant auto");
 }

@@ -8,7 +8,7 @@ use super::{APPLY, CLAIM, REQUEST, TYPE, call, publish, state, tickets};
 use crate::world::{database, execute};
 
 const CLAIM_REQUESTS: &str = "select mesh.claim_requests($1)";
-const APPLY_BATCH: &str = "select mesh.apply_batch($1)";
+pub(super) const APPLY_BATCH: &str = "select mesh.apply_batch($1)";
 pub(super) const NEWER: &str = "probe.answered.v2";
 
 /// Everything that a member stores. A delay counts from the clock, so a due time is given in hours from now.

@@ -1,0 +1,115 @@
+//! Above `read committed`, a snapshot is older than the locks that follow it. A claim that it would mislead fails with a
+//! serialization failure, and the next run is right.
+
+use serde_json::{Value, json};
+use sqlx::{PgConnection, PgPool, PgTransaction};
+
+use super::set_based::request;
+use super::{APPLY, CLAIM, REQUEST, call, publish, tickets};
+use crate::world::{count, database, execute};
+
+const LEVELS: [&str; 2] =
+    ["begin isolation level repeatable read; select 1", "begin isolation level serializable; select 1"];
+const UUID: &str = "0198c0de-0000-7000-8000-00000000abcd";
+
+async fn begin(pool: &PgPool, level: &'static str) -> PgTransaction<'static> {
+    pool.begin_with(level).await.unwrap()
+}
+
+/// Handles a delivery that publishes under the key `k`. Returns false if it was not claimed.
+async fn deliver(mut tx: PgTransaction<'_>, event: u128) -> Result<bool, String> {
+    let list = tickets(&mut tx, &[event], json!({})).await;
+    if call(&mut tx, CLAIM, list).await?[0].is_null() {
+        return Ok(false);
+    }
+    call(&mut tx, APPLY, json!({ "effects": [[publish(&json!({}))]] })).await?;
+    tx.commit().await.unwrap();
+    Ok(true)
+}
+
+#[track_caller]
+fn assert_conflict<T: std::fmt::Debug>(outcome: Result<T, String>) {
+    let error = outcome.unwrap_err();
+    assert!(error.starts_with("40001 "), "{error}");
+}
+
+#[tokio::test]
+async fn a_delivery_is_claimed_once_and_its_key_is_numbered_in_the_order_of_commits() {
+    for level in LEVELS {
+        let database = database().await;
+        let pool = database.pool();
+        for (first, second, is_claimed_later) in [(7, 7, false), (8, 9, true)] {
+            let late = begin(pool, level).await;
+            assert_eq!(deliver(begin(pool, level).await, first).await, Ok(true));
+            assert_conflict(deliver(late, second).await);
+            assert_eq!(deliver(begin(pool, level).await, second).await, Ok(is_claimed_later));
+        }
+        let versions = sqlx::query_scalar::<_, i64>("select key_version from mesh.outbox order by seq");
+        assert_eq!(versions.fetch_all(pool).await.unwrap(), [1, 2, 3]);
+    }
+}
+
+#[tokio::test]
+async fn no_snapshot_hides_a_rebuild_from_a_claim() {
+    let database = database().await;
+    let pool = database.pool();
+    execute(pool, "insert into mesh.rebuild (subscriber, requested_by, reason) values ('note', '', '')").await;
+    for (level, event) in LEVELS.into_iter().zip([7, 8]) {
+        execute(pool, "update mesh.rebuild set state = 'finished'").await;
+        assert_eq!(deliver(begin(pool, level).await, event).await, Ok(true));
+        let late = begin(pool, level).await;
+        execute(pool, "update mesh.rebuild set state = 'resetting'").await;
+        assert_conflict(deliver(late, 9).await);
+        assert_eq!(deliver(begin(pool, level).await, 9).await, Ok(false));
+    }
+}
+
+#[tokio::test]
+async fn no_snapshot_hides_a_stored_reply_from_a_request() {
+    let database = database().await;
+    let pool = database.pool();
+    for (level, key) in LEVELS.into_iter().zip(["a", "b"]) {
+        let mut late = begin(pool, level).await;
+        let mut first = begin(pool, level).await;
+        call(&mut first, REQUEST, request(key)).await.unwrap();
+        call(&mut first, APPLY, json!({ "effects": [[]], "reply": { "status": 204 } })).await.unwrap();
+        first.commit().await.unwrap();
+        assert_conflict(call(&mut late, REQUEST, request(key)).await);
+        late.rollback().await.unwrap();
+        let mut again = begin(pool, level).await;
+        assert_eq!(call(&mut again, REQUEST, request(key)).await.unwrap()["replayed"], true);
+    }
+    assert_eq!(count(pool, "select count(*) from mesh.idempotency").await, 2);
+}
+
+/// Runs a library's step, and returns the state that it has found.
+async fn step(db: &mut PgConnection, event: u128, key: &str) -> Result<Value, String> {
+    let list = tickets(db, &[event], json!({ "step": { "saga": "s", "key": key } })).await;
+    let locked = call(db, CLAIM, list).await?[0]["saga"].take();
+    let left = json!({ "key": locked["key"], "state": { "event": event }, "version": 1, "ended": false });
+    let apply = sqlx::query(r#"select mesh.apply_step('{"effects": [[]]}', $1)"#).bind(left.to_string());
+    apply.execute(db).await.unwrap();
+    Ok(locked["state"].clone())
+}
+
+#[tokio::test]
+async fn no_snapshot_hides_a_saga_under_another_spelling_of_its_key() {
+    let database = database().await;
+    let pool = database.pool();
+    let (upper, mixed) = (UUID.to_uppercase(), UUID.replace('a', "A"));
+    for level in LEVELS {
+        for (first_key, second_key) in [(UUID, &*upper), (&upper, UUID), (&mixed, &upper), (&upper, &mixed)] {
+            execute(pool, "delete from mesh.saga_state; delete from mesh.inbox").await;
+            let mut late = begin(pool, level).await;
+            let mut first = pool.begin().await.unwrap();
+            step(&mut first, 7, first_key).await.unwrap();
+            first.commit().await.unwrap();
+            assert_conflict(step(&mut late, 8, second_key).await);
+            late.rollback().await.unwrap();
+            let mut again = begin(pool, level).await;
+            assert_eq!(step(&mut again, 8, second_key).await, Ok(json!({ "event": 7 })));
+            again.commit().await.unwrap();
+            assert_eq!(count(pool, "select count(*) from mesh.saga_state").await, 1);
+        }
+    }
+}
