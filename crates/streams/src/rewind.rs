@@ -121,7 +121,7 @@ fn first_unacknowledged(info: &ConsumerInfo) -> u64 {
 ///
 /// # Errors
 /// When the policy delivers only new events, which allows no rewind.
-async fn beginning(broker: &Broker, config: &Value) -> anyhow::Result<Option<u64>> {
+pub async fn beginning(broker: &Broker, config: &Value) -> anyhow::Result<Option<u64>> {
     match config["deliver_policy"].as_str() {
         Some("all") => Ok(Some(1)),
         Some("by_start_sequence") => Ok(config["opt_start_seq"].as_u64()),
