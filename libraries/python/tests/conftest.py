@@ -57,7 +57,6 @@ def _without_the_settings_of_a_mesh(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.fixture(autouse=True)
-def _without_the_time_limits_of_batches(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A stalled machine would otherwise fail any batch. The differential test sets these limits again."""
-    monkeypatch.setattr("sagamesh._batch._LOCK_TIMEOUT_SECONDS", math.inf)
+def _without_the_time_limit_of_batches(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A stalled machine would otherwise fail any batch. The differential test sets this limit again."""
     monkeypatch.setattr("sagamesh._batch._MEMBER_SECONDS_MAX", math.inf)

@@ -17,13 +17,29 @@ from sqlalchemy import event
 from adapters import execute, savepoint, scalar
 from sagamesh import Problem, Reject, RetryAfter
 from sagamesh._database import invoke
+from sagamesh._watch import current_watch
 from shop import Stocked
 
 SCHEMA = """
     create table note (member text, what text check (what <> 'forbidden'));
+    create table author (name text primary key);
+    create table book (author text references author initially deferred, changed_at timestamptz);
+    create function touch() returns trigger language plpgsql as 'begin new.changed_at := now(); return new; end';
+    create trigger touch before insert on book for each row execute function touch();
     create table account as select 'a' as tenant union select 'b' union select 'c' union select 'd';
     alter table account enable row level security, force row level security;
     create policy own on account using (tenant = current_setting('app.tenant', true));
+"""
+# As a system-versioned table does, it keeps one version for each transaction.
+HISTORY = """
+    create table version (made_in bigint primary key);
+    create function keep_version() returns trigger language plpgsql as $$
+    begin
+        insert into version values (txid_current()) on conflict do nothing;
+        if found then insert into note values (new.name, 'has a version'); end if;
+        return new;
+    end $$;
+    create trigger keep_version after insert on author for each row execute function keep_version();
 """
 
 actor: ContextVar[str] = ContextVar("actor", default="nobody")
@@ -45,6 +61,11 @@ class Run:
     def session(self) -> Any:
         return getattr(self.tx.db, "sync_session", self.tx.db)
 
+    @property
+    def is_in_batch(self) -> bool:
+        watch = current_watch.get()
+        return watch is not None and watch.is_shared
+
     async def note(self, what: object) -> None:
         self.tx.publish(Stocked(name=f"{self.name}/{what}"))
         await execute(self.tx.db, f"insert into note values ('{self.name}', '{what}')")
@@ -52,6 +73,7 @@ class Run:
     async def look_around(self) -> str:
         """All that another handler could have left behind."""
         seen = [actor.get(), getattr(local, "actor", None), await scalar(self.tx.db, "select min(tenant) from account")]
+        seen += [await scalar(self.tx.db, "select nullif(current_setting('app.region', true), '')")]
         if hasattr(self.session, "autoflush"):
             seen += [self.session.info.get("actor"), self.session.autoflush]
         return "-".join(map(str, seen))
@@ -77,6 +99,28 @@ async def enter_tenant(run: Run) -> None:
 async def write_in_savepoint(run: Run) -> None:
     async with savepoint(run.tx.db):
         await run.note("saved")
+
+
+async def write_book(run: Run) -> None:
+    await execute(run.tx.db, f"insert into author values ('{run.name}')")
+    await execute(run.tx.db, f"insert into book values ('{run.name}')")
+
+
+async def write_book_before_its_author(run: Run) -> None:
+    await execute(run.tx.db, f"insert into book values ('{run.name} later')")
+    await execute(run.tx.db, f"insert into author values ('{run.name} later')")
+
+
+async def leave_an_orphan(run: Run) -> None:
+    await execute(run.tx.db, "insert into book values ('nobody')")
+
+
+async def remove_orphans(run: Run) -> None:
+    await execute(run.tx.db, "delete from book where author = 'nobody'")
+
+
+async def count_own_rows(run: Run) -> None:
+    await run.note(await scalar(run.tx.db, "select count(*) from note where xmin = pg_current_xact_id()::xid"))
 
 
 async def catch_error(run: Run) -> None:
@@ -107,11 +151,12 @@ async def catch_error_of_lock_in_sql(run: Run) -> None:
 
 async def hang_in_sql(run: Run) -> None:
     """It hangs only in a batch, so a batch that waits for it never ends."""
-    await execute(run.tx.db, "select pg_sleep(3600) where current_setting('lock_timeout') <> '0'")
+    if run.is_in_batch:
+        await execute(run.tx.db, "select pg_sleep(3600)")
 
 
 async def hang_in_program(run: Run) -> None:
-    if await scalar(run.tx.db, "select current_setting('lock_timeout') <> '0'"):
+    if run.is_in_batch:
         await invoke(asyncio.Event().wait if run.is_async else run.test_has_ended.wait)
 
 

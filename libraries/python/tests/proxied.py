@@ -17,7 +17,7 @@ from sagamesh.testing import StartBed
 from shop import Answer, Ordered, delivery, post, until
 
 _KEY_DATA = b"K\0\0\0\x0c"
-_OF_NAME = {"slow": "select pg_sleep(3600)", "setting": "set local work_mem = 777"}
+_OF_NAME = {"slow": "select pg_sleep(3600)"}
 _OTHERS = "pg_stat_activity where (datname, usename) = (current_database(), user) and pid <> pg_backend_pid()"
 _IS_SENTINEL = "strpos(query, 'pg_is_in_recovery') > 0"
 

@@ -4,16 +4,18 @@ import asyncio
 import logging
 import socket
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from contextvars import ContextVar
 from functools import partial
-from typing import Any
+from typing import Any, ClassVar
 from uuid import uuid4
 
 import psycopg
 import pytest
+from django.db import connection, models
 from django.test import Client, override_settings
-from sqlalchemy import text
+from sqlalchemy import create_engine, text
+from sqlalchemy.ext.asyncio import create_async_engine
 from sqlalchemy.orm import DeclarativeBase, Mapped, mapped_column
 
 from adapters import ADAPTERS, execute, savepoint, styled
@@ -26,7 +28,7 @@ from sagamesh._tx import transaction
 from sagamesh.asgi import application
 from sagamesh.django import Django, urls
 from sagamesh.psycopg import AsyncPsycopg, Psycopg
-from sagamesh.sqlalchemy import AsyncSQLAlchemy, SQLAlchemy
+from sagamesh.sqlalchemy import AsyncSQLAlchemy, SQLAlchemy, engine_url
 from sagamesh.testing import Bed, StartBed
 from shop import Answer, Ordered, Stocked, cloud_event, committed, delivery, post, send
 
@@ -72,7 +74,7 @@ class Shop:
     """A service with batches, whose handlers call `act(tx, name)` and then publish."""
 
     def __init__(self, database: Database[Any], start_bed: StartBed) -> None:
-        self.mesh = mesh = Service("shop", database, batch=256)
+        self.mesh = mesh = Service("shop", database)
         self.act: Callable[[Any, str], Any] = insert
         self.runs: list[str] = []
 
@@ -121,6 +123,10 @@ class Shop:
 
         return self.bed._wait(gather())
 
+    def forget_why_alone(self) -> None:
+        handler: Any = self.mesh._emitters["stock"]
+        handler.alone.why = None
+
     def transactions(self) -> int:
         return len(self.bed.sql("select distinct xmin::text from item"))
 
@@ -139,11 +145,11 @@ def in_threes(monkeypatch: pytest.MonkeyPatch) -> None:
 
 @pytest.fixture
 def calls(shop: Shop, monkeypatch: pytest.MonkeyPatch) -> list[str]:
-    """The functions that the library has called, with `begin_batch` as its argument."""
+    """The functions that the library has called."""
     called, select = list[str](), shop.mesh.database.select
 
     async def noting(db: Any, function: str, *arguments: str) -> str:
-        called.append(arguments[0] if function == "begin_batch" else function)
+        called.append(function)
         return await select(db, function, *arguments)
 
     monkeypatch.setattr(shop.mesh.database, "select", noting)
@@ -185,12 +191,13 @@ def test_a_key_counts_once_and_a_failure_is_only_its_own_request_s(shop: Shop) -
 def test_work_on_an_application_s_own_adapter_runs_alone_and_the_log_says_so_once(
     shop: Shop, caplog: pytest.LogCaptureFixture
 ) -> None:
+    why = "the application's own adapter makes its transactions"
     for _ in range(2):
-        assert (shop.deliver("a", "b").json, shop.runs) == ({"handler_ms": []}, [])
+        assert (shop.deliver("a", "b").json, shop.runs) == ({"handler_ms": [], "runs_alone": why}, [])
     assert [it.status for it in shop.together(*map(shop.request, "cde"))] == [200] * 3
     assert (shop.together(shop.request("waits-for-no-other"))[0].status, shop.transactions()) == (200, 4)
-    why = "shares no transactions, despite its `batch`: the application's own adapter makes its transactions"
-    assert caplog.record_tuples == [("sagamesh", logging.WARNING, f"{name} {why}") for name in ("stock", "order")]
+    lines = [f"{name} runs alone from now on: {why}" for name in ("stock", "order")]
+    assert caplog.record_tuples == [("sagamesh", logging.WARNING, line) for line in lines]
 
 
 @on(Django)
@@ -198,7 +205,7 @@ def test_the_log_says_once_that_django_s_requests_run_alone(shop: Shop, caplog: 
     with override_settings(ROOT_URLCONF=tuple(urls(shop.mesh))):
         for route in ("items/a", "items/b", "alone/c"):
             assert Client().post(f"/{route}", b"", "application/json", headers={"host": "127.0.0.1"}).status_code == 200
-    assert [it.partition(",")[0] for it in caplog.messages] == ["order shares no transactions"]
+    assert [it.partition(":")[0] for it in caplog.messages] == ["order runs alone from now on"]
 
 
 @on(Psycopg)
@@ -245,38 +252,28 @@ def test_a_burst_is_gathered_only_if_its_operation_asks(shop: Shop, calls: list[
     assert "claim_requests" in calls
 
 
-def test_a_plain_batch_sends_three_statements_and_a_later_setting_still_reaches_no_other_handler(
+def test_a_handler_that_is_not_plain_is_stopped_before_its_statement_and_stays_alone(
     shop: Shop, calls: list[str]
 ) -> None:
-    assert [len(shop.deliver(*names).json["handler_ms"]) for names in ("ab", "cde")] == [2, 3]
-    assert calls == ["claim_all", "true", "apply_batch", "claim_all", "false", "apply_batch"]
-    shop.act = leave_a_setting
-    assert (shop.deliver("f", "g").json, committed(shop.bed)) == ({"handler_ms": []}, (5, 5, 5))
+    async def write_in_savepoint(tx: Any, name: str) -> None:
+        async with savepoint(tx.db):
+            await insert(tx, name)
+
+    async def lock_for_the_session(tx: Any, name: str) -> None:
+        with suppress(Exception):
+            await execute(tx.db, "select pg_advisory_lock(117)")
+
+    shop.act = write_in_savepoint
+    assert (len(shop.deliver(*"abc").json["handler_ms"]), shop.transactions()) == (3, 1)
+    assert calls == ["claim_all", "begin_batch", "apply_batch"]
+
+    shop.act = lock_for_the_session
+    refused = {"handler_ms": [], "runs_alone": "it has a statement that uses the state of the server"}
+    assert (shop.deliver("d", "e").json, committed(shop.bed)) == (refused, (3, 3, 3))
+    assert shop.bed.sql("select from pg_locks where locktype = 'advisory' and objid = 117") == []
+
     shop.act = insert
-    assert shop.deliver("h", "i").json["handler_ms"]
-    shop.act = leave_a_setting
-    assert (shop.deliver("j", "k").status, shop.bed.sql("select count(*), max(count) from item")) == (200, [(9, 0)])
-
-
-@on(Psycopg, AsyncSQLAlchemy, Django)
-def test_a_batch_ends_before_its_subtransactions_overflow_the_cache(shop: Shop) -> None:
-    async def act(tx: Any, name: str) -> None:
-        for number in range(10):
-            async with savepoint(tx.db):
-                await insert(tx, f"{name}-{number}")
-
-    shop.act = act
-    handled = len(shop.deliver(*"abcdefgh", batch=600_000).json["handler_ms"])
-    assert 2 <= handled <= 6
-    assert committed(shop.bed) == (handled, handled * 10, handled)
-
-
-FOUND = "insert into item values ('{}', (current_setting('work_mem') = '77MB')::int)"
-
-
-async def leave_a_setting(tx: Any, name: str) -> None:
-    await execute(tx.db, FOUND.format(name))
-    await execute(tx.db, "select set_config('work_mem', '77MB', true)")
+    assert (shop.deliver("f", "g").json, shop.deliver("f").status, shop.runs) == (refused, 200, list("abcdf"))
 
 
 async def driver_of(db: Any) -> Any:
@@ -286,11 +283,10 @@ async def driver_of(db: Any) -> Any:
     return db.connection if hasattr(db, "vendor") else db
 
 
-def test_a_setting_reaches_no_other_handler_however_it_is_sent(shop: Shop) -> None:
+def test_a_setting_ends_the_batch_however_it_is_sent(shop: Shop) -> None:
     setting = "set local work_mem = '77MB'"
 
     async def act(tx: Any, name: str) -> None:
-        await execute(tx.db, FOUND.format(name))
         driver = await driver_of(tx.db)
         cursor: Any = psycopg.AsyncCursor if shop.mesh.database.is_async else psycopg.Cursor
         ways = {
@@ -300,25 +296,74 @@ def test_a_setting_reaches_no_other_handler_however_it_is_sent(shop: Shop) -> No
             "cursor": lambda: cursor(driver).execute(setting),
             "libpq": lambda: driver.pgconn.exec_(setting.encode()),
         }
-        await invoke(ways.get(name, list))
+        await invoke(ways[name])
 
     shop.act = act
-    assert shop.deliver("orm", "driver", "many", "cursor", "libpq", "last").status == 200
-    assert shop.bed.sql("select count(*), max(count) from item") == [(6, 0)]
+    for way in ("orm", "driver", "many", "cursor", "libpq"):
+        shop.forget_why_alone()
+        assert "runs_alone" in shop.deliver(way, "next").json, way
+        assert shop.deliver(way).status == 200
+    assert "next" not in shop.runs
 
 
-@on(Psycopg)
-def test_a_function_of_the_application_makes_every_statement_suspect(shop: Shop) -> None:
-    async def act(tx: Any, name: str) -> None:
-        await execute(tx.db, FOUND.format(name))
-        await execute(tx.db, "select tune()")
+@pytest.mark.parametrize("driver", ["psycopg2", "asyncpg"])
+def test_the_other_drivers_of_sqlalchemy_share_only_plain_statements(start_reused_bed: StartBed, driver: str) -> None:
+    adapter: Any = AsyncSQLAlchemy if driver == "asyncpg" else SQLAlchemy
+    shop = Shop(adapter(), start_reused_bed)
+    create: Any = create_async_engine if adapter.is_async else create_engine
+    shop.mesh.database = database = adapter(create(engine_url(shop.bed.url).set(drivername=f"postgresql+{driver}")))
 
+    async def add(tx: Any, name: str) -> None:
+        async with savepoint(tx.db):
+            tx.db.add(Item(name=name))
+
+    async def join(_: Any, name: str) -> None:
+        session = database.sessions()
+        session.add(Item(name=name))
+        await invoke(session.commit)
+
+    shop.act = add
+    assert len(shop.deliver("a", "b").json["handler_ms"]) == 2
+    for shop.act in (lambda tx, _: execute(tx.db, "set local work_mem = 777"), lambda tx, _: driver_of(tx.db), join):
+        shop.forget_why_alone()
+        assert "runs_alone" in shop.deliver("c", "d").json
+    assert (shop.deliver("c").status, committed(shop.bed), shop.transactions()) == (200, (3, 3, 3), 2)
+
+
+class Shelf(models.Model):
+    name: "models.TextField[str, str]" = models.TextField(unique=True)
+    changed_at: "models.DateTimeField[Any, Any]" = models.DateTimeField(auto_now=True)
+
+    objects: ClassVar["models.Manager[Shelf]"]
+
+    class Meta:
+        app_label = "shop"
+
+
+class Box(models.Model):
+    shelf: "models.ForeignKey[Shelf, Shelf]" = models.ForeignKey(Shelf, models.CASCADE)
+    contents = models.JSONField(default=dict)
+
+    objects: ClassVar["models.Manager[Box]"]
+
+    class Meta:
+        app_label = "shop"
+
+
+def test_ordinary_models_of_django_keep_their_batches(start_bed: StartBed) -> None:
+    async def act(_: Any, name: str) -> None:
+        shelf, _ = Shelf.objects.update_or_create(name="top")
+        Box.objects.bulk_create([Box(shelf=shelf, contents={"name": name}), Box(shelf=shelf)])
+        Box.objects.select_for_update().select_related("shelf").get(contents={}).delete()
+
+    shop = Shop(Django(), start_bed)
+    with connection.schema_editor() as editor:
+        editor.create_model(Shelf)
+        editor.create_model(Box)
+    connection.close()
     shop.act = act
-    shop.bed.sql("create function tune() returns text return set_config('work_mem', '77MB', true)")
-    try:
-        assert (shop.deliver("a", "b").status, shop.bed.sql("select max(count) from item")) == (200, [(0,)])
-    finally:
-        shop.bed.sql("drop function tune")
+    assert len(shop.deliver(*"abc").json["handler_ms"]) == 3
+    assert shop.bed.sql("select count(*), count(distinct xmin::text) from shop_box") == [(3, 1)]
 
 
 @on(SQLAlchemy, AsyncSQLAlchemy)
@@ -393,6 +438,7 @@ def test_the_sidecar_gets_a_hint_after_a_commit_with_events(shop: Shop, sidecar:
 
 def test_the_default_of_a_service_reaches_its_subscribers_and_steps_and_pure_steps_take_lists() -> None:
     mesh = Service("shop", Psycopg(), batch=64)
+    unset = Service("shop", Psycopg())
 
     def stock(tx: Tx[Any], event: Ordered) -> None: ...
     def mail(call: Call, event: Ordered) -> None: ...
@@ -412,6 +458,8 @@ def test_the_default_of_a_service_reaches_its_subscribers_and_steps_and_pure_ste
     mesh.subscriber()(stock)
     mesh.subscriber("alone", batch=1)(stock)
     mesh.call()(mail)
+    unset.subscriber()(stock)
+    assert unset.describe()["subscribers"][0]["batch"] == 256
     described = mesh.describe()
     assert [it.get("batch") for it in described["subscribers"] + described["sagas"][0]["steps"]] == [
         64,

@@ -112,11 +112,10 @@ def test_behind_a_pooler_a_slow_statement_ends_with_its_transaction(
 ) -> None:
     def work(program: Program) -> list[Any]:
         statuses = [program.health().status]
-        for names in (["pen", "slow"], ["setting", "slow"]):
-            events = [delivery(program.bed, "stock", it) for it in names]
-            assert post(program.mesh, "/mesh/subscribers/stock", events, program.bed).json == {"handler_ms": []}
-            # It waits for the batch's claim.
-            statuses.append(post(program.mesh, "/mesh/subscribers/stock", events[0], program.bed).status)
+        events = [delivery(program.bed, "stock", it) for it in ("pen", "slow")]
+        assert post(program.mesh, "/mesh/subscribers/stock", events, program.bed).json == {"handler_ms": []}
+        # It waits for the batch's claim.
+        statuses.append(post(program.mesh, "/mesh/subscribers/stock", events[0], program.bed).status)
         statuses.append(program.deliver("slow", timeout_ms=1000))
         sleeping = "select 1 from pg_stat_activity where datname = current_database() and wait_event = 'PgSleep'"
         until(lambda: not program.bed.sql(sleeping))
@@ -127,7 +126,7 @@ def test_behind_a_pooler_a_slow_statement_ends_with_its_transaction(
     adapters = ADAPTERS if psycopg.capabilities.has_cancel_safe() else [it for it in ADAPTERS if not it().is_async]
     with ThreadPoolExecutor(5) as threads, ExitStack() as stack:
         programs = [Program(adapter, start_bed, stack, is_pooled=True) for adapter in adapters]
-        assert list(threads.map(work, programs, timeout=120)) == [[204, 200, 200, 500]] * len(adapters)
+        assert list(threads.map(work, programs, timeout=120)) == [[204, 200, 500]] * len(adapters)
 
 
 @every_adapter

@@ -5,7 +5,7 @@ import logging
 import threading
 from collections.abc import AsyncIterator, Iterator
 from contextlib import ExitStack, asynccontextmanager
-from dataclasses import asdict, dataclass, field
+from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from random import Random
 from typing import Any
@@ -13,6 +13,7 @@ from uuid import uuid4
 
 import pytest
 from django.core.asgi import get_asgi_application
+from django.db import connections
 from django.db.backends.signals import connection_created
 from django.test import override_settings
 from psycopg_pool import AsyncConnectionPool, ConnectionPool
@@ -20,11 +21,11 @@ from sqlalchemy import event, text
 from sqlalchemy.orm import Session
 
 import habits
-from adapters import ADAPTERS, styled
+from adapters import ADAPTERS, execute, styled
 from habits import Habit, Run, actor
 from sagamesh import Database, Service, Tx
-from sagamesh._batch import _LOCK_TIMEOUT_SECONDS
-from sagamesh._handlers import Batchable, Habits
+from sagamesh._database import invoke
+from sagamesh._handlers import Batchable
 from sagamesh._sharing import Sharing
 from sagamesh._watch import current_watch
 from sagamesh.asgi import application
@@ -53,7 +54,7 @@ class Trial:
     """A service whose handlers follow a script of habits, and a stand-in for its sidecar and its clients."""
 
     def __init__(self, database: Database[Any], start_bed: StartBed, caplog: pytest.LogCaptureFixture) -> None:
-        self.mesh = Service("shop", database, batch=256)
+        self.mesh = Service("shop", database)
         self.script: dict[str, list[Habit]] = {name: [] for name in MEMBERS}
         self.hook_calls: list[str] = []
         self.has_ended = threading.Event()
@@ -88,9 +89,10 @@ class Trial:
     def _outcome(self, work: Any) -> Outcome:
         for handler in self.mesh._emitters.values():
             assert isinstance(handler, Batchable)
-            vars(handler.habits).update(asdict(Habits()))
+            handler.alone.why = None
         self._caplog.clear()
         self.hook_calls.clear()
+        self.bed.sql("delete from book; delete from author")
         answers = self.bed._wait(asyncio.wait_for(work, 120))
         [(rows, events, transactions)] = self.bed.sql("""
             with rows as (delete from note returning note::text),
@@ -142,8 +144,9 @@ def trial(
 
 
 def test_seeded_handlers_cannot_tell_a_batch(trial: Trial, monkeypatch: pytest.MonkeyPatch) -> None:
-    harmless: list[Habit] = [habits.set_variables, habits.enter_tenant, habits.write_in_savepoint, habits.catch_error]
-    telling: list[Habit] = [habits.fail]
+    harmless: list[Habit] = [habits.set_variables, habits.write_in_savepoint, habits.write_book]
+    telling: list[Habit] = [habits.fail, habits.enter_tenant, habits.catch_error, habits.count_own_rows]
+    telling += [habits.write_book_before_its_author]
     if isinstance(trial.mesh.database, SQLAlchemy | AsyncSQLAlchemy):
         harmless += [habits.fill_session_info]
         telling += [habits.listen_to_session, habits.stop_autoflush]
@@ -161,12 +164,38 @@ def test_seeded_handlers_cannot_tell_a_batch(trial: Trial, monkeypatch: pytest.M
     trial.compare(shares=True)
     for habit in telling:
         compare_with(habit, members=2, shares=False)
-    monkeypatch.setattr("sagamesh._batch._LOCK_TIMEOUT_SECONDS", _LOCK_TIMEOUT_SECONDS)
     for habit in (habits.catch_error_of_lock, habits.catch_error_of_lock_in_sql):
         compare_with(habit, members=1, shares=None)
+    trial.script = {"a": [habits.leave_an_orphan], "b": [habits.remove_orphans], "c": [], "d": []}
+    trial.compare(shares=False)
     monkeypatch.setattr("sagamesh._batch.limit", lambda _: 0.1)
     for habit in (habits.hang_in_sql, habits.hang_in_program):
         compare_with(habit, members=1, shares=False)
+
+
+def test_a_setting_made_on_connect_stays_and_a_history_keeps_each_version(trial: Trial) -> None:
+    database: Any = trial.mesh.database
+    setting = "set app.region = 'eu'"
+
+    async def configure(db: Any) -> None:
+        await execute(db, setting)
+        await invoke(db.commit)
+
+    def on_connect(db: Any, _: Any) -> None:
+        db.cursor().execute(setting)
+        db.commit()
+
+    if isinstance(database, Django):
+        connections.settings["default"]["OPTIONS"] = {"options": "-c app.region=eu"}
+    elif isinstance(database, Psycopg | AsyncPsycopg):
+        pool: Any = AsyncConnectionPool if database.is_async else ConnectionPool
+        database.pool = pool(trial.bed.url, min_size=1, open=False, configure=styled(trial.mesh, configure))
+    else:
+        event.listen(database._adopt(), "connect", on_connect)
+    trial.script = {name: [habits.write_book] for name in MEMBERS}
+    assert [it.json.split("-")[3] for it in trial.compare(shares=True).answers] == ["eu"] * len(MEMBERS)
+    trial.bed.sql(habits.HISTORY)
+    assert sum("has a version" in row for row in trial.compare(shares=False).rows) == len(MEMBERS)
 
 
 @pytest.mark.parametrize("trial", [SQLAlchemy, AsyncSQLAlchemy], indirect=True)

@@ -3,6 +3,7 @@
 import json
 import subprocess
 import sys
+from operator import methodcaller
 from pathlib import Path
 from typing import Any
 from urllib.parse import quote, urlsplit
@@ -11,17 +12,18 @@ import psycopg
 import pytest
 from django.db import connections
 from flask import Flask, abort, current_app, request
-from sqlalchemy import create_engine, text
+from psycopg_pool import AsyncConnectionPool, ConnectionPool
+from sqlalchemy import create_engine
+from sqlalchemy.ext.asyncio import create_async_engine
 from werkzeug.test import Client
 
-from adapters import Adapter, every_adapter, execute, own_pool, scalar, styled
+from adapters import Adapter, every_adapter, execute, scalar, styled
 from sagamesh import Reply, Service, caller, wsgi
 from sagamesh._database import run
 from sagamesh.django import Django, database_settings
 from sagamesh.flask import RecordRequests, mount
-from sagamesh.psycopg import Psycopg, Tx
-from sagamesh.sqlalchemy import SQLAlchemy, engine_url
-from sagamesh.sqlalchemy import Tx as SessionTx
+from sagamesh.psycopg import AsyncPsycopg, Psycopg, Tx
+from sagamesh.sqlalchemy import engine_url
 from sagamesh.testing import StartBed
 from shop import Ordered, Stocked, committed, delivery, post
 
@@ -86,36 +88,51 @@ def test_any_wsgi_application_keeps_its_other_routes(start_bed: StartBed) -> Non
     assert Client(wsgi.application(mesh)).get("/items/a").status_code == 405
 
 
+def choose_serializable(mesh: Service[Any], url: str) -> None:
+    """Sets the level as an application does in its own code."""
+    kind: Any = type(mesh.database)
+    if kind is Django:
+        connections.settings["default"]["OPTIONS"] = {"isolation_level": psycopg.IsolationLevel.SERIALIZABLE}
+    elif kind in (Psycopg, AsyncPsycopg):
+        pool: Any = AsyncConnectionPool if kind.is_async else ConnectionPool
+        configure = methodcaller("set_isolation_level", psycopg.IsolationLevel.SERIALIZABLE)
+        mesh.database = kind(pool(url, min_size=1, open=False, configure=configure))
+    else:
+        create: Any = create_async_engine if kind.is_async else create_engine
+        mesh.database = kind(create(engine_url(url), isolation_level="SERIALIZABLE"))
+
+
 @every_adapter
-def test_handlers_run_in_read_committed_after_one_warning(
-    start_bed: StartBed, adapter: Adapter, caplog: pytest.LogCaptureFixture
+@pytest.mark.parametrize("level", ["repeatable read", "serializable"])
+def test_handlers_keep_the_application_s_level_and_a_conflict_uses_no_attempt(
+    start_bed: StartBed, adapter: Adapter, level: str
 ) -> None:
+    async def sell(tx: Tx, name: str) -> None:
+        levels.append(await scalar(tx.db, f"select {LEVEL}"))
+        left = await scalar(tx.db, "select count from item")
+        if len(levels) % 2:
+            bed.sql("update item set count = count - 1")
+        await execute(tx.db, f"update item set count = {left - 1}")
+
     async def stock(tx: Tx, event: Ordered) -> None:
-        await execute(tx.db, f"insert into item (name) select '{event.name} ' || {LEVEL}")
+        await sell(tx, event.name)
 
-    mesh = Service("shop", adapter())
+    mesh, levels = Service("shop", adapter()), list[str]()
     mesh.subscriber()(styled(mesh, stock))
+    mesh.operation("POST /sales/{name}")(styled(mesh, sell))
     bed = start_bed(mesh)
-    with own_pool(mesh, bed.url):
-        bed.sql(f"alter database {bed.url.rpartition('/')[2]} set default_transaction_isolation = 'repeatable read'")
-        for name in ("ink", "pen"):
-            assert post(mesh, "/mesh/subscribers/stock", delivery(bed, "stock", name), bed).status == 200
-    assert bed.sql("select name from item order by name") == [("ink read committed",), ("pen read committed",)]
-    assert caplog.text.count("use the isolation level repeatable read") == 1
+    bed.sql("insert into item values ('seat', 4)")
+    if level == "serializable":
+        choose_serializable(mesh, bed.url)
+    else:
+        bed.sql(f"alter database {bed.url.rpartition('/')[2]} set default_transaction_isolation = '{level}'")
 
-
-def test_the_application_s_own_transactions_keep_the_level_of_their_engine(start_bed: StartBed) -> None:
-    bed, levels = start_bed(mesh := Service("shop", SQLAlchemy())), []
-    engine = create_engine(engine_url(bed.url), isolation_level="SERIALIZABLE", pool_size=1)
-    mesh.database = SQLAlchemy(engine)
-
-    @mesh.subscriber()
-    def stock(tx: SessionTx, event: Ordered) -> None:
-        levels.append(tx.db.scalar(text(f"select {LEVEL}")))
-
-    post(mesh, "/mesh/subscribers/stock", delivery(bed, "stock", "pen"))
-    with engine.connect() as own:
-        assert [*levels, own.scalar(text(f"select {LEVEL}"))] == ["read committed", "serializable"]
+    events = [delivery(bed, "stock", name) for name in ("ink", "pen")]
+    assert level in post(mesh, "/mesh/subscribers/stock", events, bed).json["runs_alone"]
+    lost, repeated = (post(mesh, "/mesh/subscribers/stock", events[0], bed) for _ in range(2))
+    assert (lost.status, lost.headers["mesh-conflict"], repeated.status) == (429, "true", 200)
+    assert bed.request("POST /sales/seat").status == 204
+    assert (levels, bed.sql("select count from item")) == ([level] * 4, [(0,)])
 
 
 @every_adapter

@@ -9,8 +9,8 @@ import pytest
 from django.db import connection as django_connection
 from flask import Flask, g
 from flask_sqlalchemy import SQLAlchemy as Extension
-from sqlalchemy import select, text
-from sqlalchemy.orm import DeclarativeBase, Mapped, mapped_column, scoped_session
+from sqlalchemy import NullPool, create_engine, select, text
+from sqlalchemy.orm import DeclarativeBase, Mapped, mapped_column, scoped_session, sessionmaker
 
 from adapters import Adapter, every_adapter, execute, open_transactions, savepoint, scalar, styled
 from sagamesh import Service, Tx, outside_transaction
@@ -202,12 +202,37 @@ def test_a_scoped_session_starts_afresh_and_an_earlier_connection_cannot_write(s
         session.add(Item(name=name))
         assert name != "ink", "no ink"
 
-    assert [shop.deliver(add, name).json["handler_ms"] != [] for name in ("ink", "pad")] == [False, True]
+    assert [shop.deliver(add, name).status for name in ("ink", "pad")] == [500, 200]
     assert names(shop.bed) == ["pad"]
     session.execute(text("select 1"))
     assert "`tx.db`" in shop.deliver(add).text
     session.remove()
     assert names(shop.bed) == ["pad"]
+
+
+@pytest.mark.parametrize("adapter", [Psycopg, SQLAlchemy, Django])
+def test_another_engine_of_the_same_database_only_reads(start_reused_bed: StartBed, adapter: Adapter) -> None:
+    shop = Shop(start_reused_bed, adapter)
+    url = engine_url(shop.bed.url)
+    sessions, elsewhere = (sessionmaker(create_engine(it, poolclass=NullPool)) for it in (url, "sqlite://"))
+
+    async def leave_open(_: Any, name: str) -> None:
+        sessions().add(Item(name=name))
+
+    async def commit(_: Any, name: str) -> None:
+        with sessions.begin() as session:
+            session.add(Item(name=name))
+
+    async def keep_out(tx: Any, name: str) -> None:
+        with sessions() as reading, elsewhere() as other:
+            reading.get(Item, name)
+            other.execute(text("create table note (what text)"))
+        with outside_transaction():
+            await commit(tx, name)
+
+    for misdeed in (leave_open, commit):
+        assert "Write on `tx.db`" in shop.deliver(misdeed).text
+    assert (shop.deliver(keep_out).status, committed(shop.bed)) == (200, (1, 1, 1))
 
 
 def test_the_session_of_flask_sqlalchemy_joins_also_after_a_login(start_reused_bed: StartBed) -> None:
@@ -221,7 +246,7 @@ def test_the_session_of_flask_sqlalchemy_joins_also_after_a_login(start_reused_b
 
     @mesh.subscriber()
     def stock(tx: Tx[Any, Stocked], event: Ordered) -> None:
-        db.session.add(Item(name=event.name))
+        db.session.add(Item(name=g.setdefault("name", event.name)))
         if event.name == "ink":
             db.session.commit()
             attempts.append(event.name)
@@ -242,6 +267,8 @@ def test_the_session_of_flask_sqlalchemy_joins_also_after_a_login(start_reused_b
     events = [delivery(bed, "stock", "pen"), ink, ink]
     assert [client.post(ROUTE, json=event).status_code for event in events] == [200, 500, 200]
     assert client.post("/counts", json={}).status_code < 300
-    assert bed.sql("select name, count from item order by name") == [("ink", 0), ("pen", 1)]
-    assert (committed(bed), open_transactions(bed)) == ((2, 2, 3), 0)
+    batch = client.post(ROUTE, json=[delivery(bed, "stock", name) for name in ("cup", "mug")])
+    assert len(batch.get_json()["handler_ms"]) == 2
+    assert bed.sql("select name, count from item order by name") == [("cup", 0), ("ink", 0), ("mug", 0), ("pen", 1)]
+    assert (committed(bed), open_transactions(bed)) == ((4, 4, 5), 0)
     engine.dispose()

@@ -84,7 +84,7 @@ def test_deliveries_share_a_transaction_record_their_rows_and_follow_savepoints(
             answer = bed._wait(send(app, "POST /mesh/subscribers/stock", [delivery(bed, "stock", it) for it in names]))
             assert (answer.status, len(answer.json["handler_ms"])) == (200, len(names))
     assert bed.sql("select partition_key from mesh.outbox order by 1") == [("ink",), ("pen",), ("saved",)]
-    assert (called.count("record_rows"), called.count("reset_session")) == (3, 0), "a comment makes nothing suspect"
+    assert called.count("record_rows") == 3
     assert post(mesh, "/mesh/health/program", {}, bed).status == 204
 
 

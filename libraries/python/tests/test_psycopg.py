@@ -87,8 +87,10 @@ def test_a_handler_can_copy_and_read_through_a_cursor_on_the_server(start_reused
     mesh = Service("shop", adapter())
     mesh.subscriber("stock")(awaiting if adapter.is_async else blocking)
     bed = start_reused_bed(mesh)
-    for names in ("a", "bc"):
-        post(mesh, "/mesh/subscribers/stock", [delivery(bed, "stock", it) for it in names], bed)
+    events = [delivery(bed, "stock", it) for it in "abc"]
+    assert "COPY" in post(mesh, "/mesh/subscribers/stock", events, bed).json["runs_alone"]
+    for event in events:
+        post(mesh, "/mesh/subscribers/stock", event, bed)
     assert committed(bed) == (3, 3, 3)
     assert bed.sql("select partition_key from mesh.outbox order by 1") == [("a",), ("b",), ("c",)]
 

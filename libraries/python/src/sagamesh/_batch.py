@@ -1,13 +1,14 @@
 """Runs several deliveries or requests in one transaction, each as if the transaction were its own.
 
-Only plain statements on a plain schema share one, so a handler leaves nothing behind but its rows. A batch never decides
-a failure: its members then run alone.
+Only plain statements on a plain schema share one, so a handler leaves nothing behind but its rows. A batch never
+decides a failure: its members then run alone.
 """
 
 import json
 import logging
 import time
-from collections.abc import Callable, Coroutine, Sequence
+from collections.abc import Callable, Coroutine, Iterator, Sequence
+from contextlib import AbstractContextManager, ExitStack, contextmanager
 from contextvars import Context, copy_context
 from dataclasses import dataclass
 from typing import Any
@@ -23,6 +24,8 @@ from ._watch import Watch, current_watch
 
 Work = Callable[[Any, UUID, Any], Coroutine[Any, Any, dict[str, Any]]]
 """Runs a handler with its `db`, its seed and a step's locked state. It returns its object for `mesh.apply_batch`."""
+Scope = Callable[[], AbstractContextManager[object]]
+"""A block that a web framework opens around each request, and that keeps its state in context variables."""
 
 _MEMBER_SECONDS_MAX = 1
 
@@ -33,7 +36,7 @@ log = logging.getLogger("sagamesh")
 class Member:
     work: Work
     variables: Context | None = None
-    """The context variables of a request. A delivery starts with those of its list."""
+    """The context variables of a request. Without them, a delivery starts with those of its list."""
 
 
 @dataclass(frozen=True)
@@ -114,6 +117,22 @@ class Batch:
         await self._database._flush(db)
         self._screen.end_handler()
         return result
+
+
+@contextmanager
+def members_of(works: Sequence[Work], scope: Scope | None) -> Iterator[list[Member]]:
+    """Gives each delivery a scope of its own. As that of a lone delivery does, it ends only after the transaction."""
+    if scope is None:
+        yield [Member(work) for work in works]
+        return
+    with ExitStack() as scopes:
+        members = []
+        for work in works:
+            variables, own = copy_context(), ExitStack()
+            variables.run(own.enter_context, scope())
+            scopes.callback(variables.run, own.close)
+            members.append(Member(work, variables))
+        yield members
 
 
 def _variables_of(member: Member, watch: Watch) -> Context:

@@ -176,8 +176,10 @@ def _reporting(base: Any) -> Any:
 def _pgconn(db: Any) -> Any:
     """libpq's connection. Only the caller's module shows whether an application takes it, to go around the driver."""
     state = vars(db)
-    if _SCREEN in state and sys._getframe(1).f_globals.get("__package__") not in ("psycopg", __package__):
-        state[_SCREEN].refuse("it takes the connection of libpq")
+    if _SCREEN in state:
+        caller = sys._getframe(1).f_globals.get("__name__", "")
+        if caller.partition(".")[0] not in ("psycopg", "sagamesh"):
+            state[_SCREEN].refuse("it takes the connection of libpq")
     try:
         return state["pgconn"]
     except KeyError:

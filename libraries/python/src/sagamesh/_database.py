@@ -14,7 +14,6 @@ from contextlib import AbstractAsyncContextManager, AbstractContextManager, null
 from typing import Any, ClassVar, Generic, TypeVar
 
 from ._failures import sqlstate, transaction_ended
-from ._guests import Guests
 from ._hooks import MustRunAlone
 from ._lease import Lease
 from ._savepoints import Savepoints
@@ -62,9 +61,6 @@ class Database(ABC, Generic[Db]):
     def _screen(self, db: Db, screen: Screen) -> AbstractContextManager[None]:
         """A block in which nothing is sent on `db` unless `screen` admits it."""
         raise MustRunAlone("the library cannot see the statements of its connection")
-
-    async def _end_guests(self, guests: Guests, *, is_kept: bool) -> None:
-        """Ends what the handler has left open of the application's own sessions."""
 
     def _set_connection_aside(self) -> AbstractContextManager[None]:
         """The block of `outside_transaction`, for an ORM that keeps the handler's connection and asks no pool."""

@@ -12,7 +12,7 @@ from uuid import UUID
 from pydantic import ValidationError
 
 from ._answers import entered, event_of, left
-from ._batch import Batch, Member, Work
+from ._batch import Batch, Scope, Work, members_of
 from ._database import Database, Rollback, call, invoke
 from ._effects import Envelope, GaveUp
 from ._errors import Reject, summary
@@ -26,15 +26,18 @@ from ._tracing import continued
 from ._tx import handling, transaction
 
 
-async def deliver(service: Registry[Any], consumer: Consumer, events: Sequence[dict[str, Any]]) -> Response:
+async def deliver(
+    service: Registry[Any], consumer: Consumer, events: Sequence[dict[str, Any]], scope: Scope | None = None
+) -> Response:
     """Runs a subscriber or a step, for one event or for a batch."""
     database = service.database
     works = [partial(_handle, service, consumer, one) for one in events]
     tickets = [one["delivery"] for one in events]
     if len(events) == 1:
         return await _transact(database, tickets[0], works[0], is_step=isinstance(consumer, SagaStep))
-    batch = Batch(database, consumer, [Member(work) for work in works])
-    await batch.run("claim_all", json.dumps(tickets), timeout_seconds=_seconds(tickets), within_seconds=math.inf)
+    with members_of(works, scope) as members:
+        batch = Batch(database, consumer, members)
+        await batch.run("claim_all", json.dumps(tickets), timeout_seconds=_seconds(tickets), within_seconds=math.inf)
     return _timed([it.seconds if it else 0 for it in batch.handled])
 
 

@@ -6,12 +6,14 @@ not help: guests overlap, and a session that only reads also ends with a rollbac
 """
 
 import asyncio
+import sys
 import threading
 import time
-from collections.abc import Iterator
+from collections.abc import Awaitable, Callable, Iterator
 from concurrent.futures import Future
 from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
 from contextvars import ContextVar
+from importlib import import_module
 from typing import Any
 
 from ._lease import Lease
@@ -23,6 +25,10 @@ Caller = asyncio.Task[Any] | threading.Thread
 
 _RETURNED_WITHIN_SECONDS = 5
 _POLL_SECONDS = 0.002
+_REMEDY = (
+    "Its other sessions and connections share the transaction of `tx.db`, so commit on them, or use `tx.db` with a "
+    "savepoint, or use `outside_transaction()`"
+)
 
 current_guests: "ContextVar[Guests | None]" = ContextVar("current_guests", default=None)
 """Those of the handler that is running, or that has started this task."""
@@ -39,18 +45,13 @@ class Guests:
         self.sessions: dict[Any, Caller] = {}
         """The application's sessions of SQLAlchemy that were used, each with its first caller."""
         self.joined_sessions: set[Any] = set()
+        self.end_sessions: Callable[[Guests, bool], Awaitable[None]] | None = None
+        """It is set with the first session. Its flag says whether the handler has succeeded."""
         self._failure: str | None = None
 
-    def fail(self, deed: str) -> None:
+    def fail(self, deed: str, remedy: str = _REMEDY) -> None:
         """The error waits for the handler's end. It would hide the handler's own, or be lost in a driver's log."""
-        self._failure = self._failure or deed
-
-    def check(self) -> None:
-        if self._failure:
-            raise RuntimeError(
-                f"{self.lease.name} has {self._failure}. Its other sessions and connections share the transaction of "
-                "`tx.db`, so commit on them, or use `tx.db` with a savepoint, or use `outside_transaction()`"
-            )
+        self._failure = self._failure or f"{deed}. {remedy}"
 
     def is_background(self, caller: Caller) -> bool:
         """Whether `caller` goes on after the handler has returned."""
@@ -58,7 +59,23 @@ class Guests:
             return caller is not self.caller and caller.is_alive()
         return caller is not self.caller and not caller.done()
 
-    async def wait_for_background(self, *, is_async: bool) -> None:
+    async def keep(self, *, is_async: bool) -> None:
+        """Call it after the handler has returned. It raises unless all that the guests have written can commit."""
+        await self._wait_for_background(is_async=is_async)
+        self._check()
+        if self.end_sessions:
+            await self.end_sessions(self, True)
+            self._check()
+
+    async def discard(self) -> None:
+        if self.end_sessions:
+            await self.end_sessions(self, False)
+
+    def _check(self) -> None:
+        if self._failure:
+            raise RuntimeError(f"{self.lease.name} has {self._failure}")
+
+    async def _wait_for_background(self, *, is_async: bool) -> None:
         """Work that has begun in the handler's transaction must end in it, or only a part of it would commit."""
         deadline = time.monotonic() + limit(_RETURNED_WITHIN_SECONDS)
         while any(self.is_background(guest.caller) for guest in list(self.present)):
@@ -103,12 +120,28 @@ class Guest:
         self.guests.present.discard(self)
 
 
-def guests_of(database: object) -> Guests | None:
-    """Those of the running handler, if it is one of `database`. A transaction of the library never joins another."""
+def running_guests() -> Guests | None:
+    """Those of the running handler. A transaction of the library never joins another."""
     guests = current_guests.get()
-    if guests is None or guests.lease.database is not database or guests.watch is not current_watch.get():
-        return None
-    return None if guests.lease.has_ended else guests
+    is_running = guests is not None and not guests.lease.has_ended and guests.watch is current_watch.get()
+    return guests if is_running else None
+
+
+def guests_of(database: object) -> Guests | None:
+    """Those of the running handler, if it is one of `database`."""
+    guests = running_guests()
+    return guests if guests and guests.lease.database is database else None
+
+
+def watch_sqlalchemy() -> bool:
+    """Follows the application's sessions with any adapter, and returns whether it has imported SQLAlchemy 2.
+
+    Call it before handlers run, because SQLAlchemy's listeners must not change while they are in use.
+    """
+    if getattr(sys.modules.get("sqlalchemy"), "__version__", "1.").startswith("1."):
+        return False
+    import_module("._guest_sessions", __package__)
+    return True
 
 
 def unfinished_transaction() -> Future[None] | None:

@@ -19,7 +19,7 @@ from pydantic import TypeAdapter, ValidationError
 from pydantic_core import from_json
 
 from ._attempt import HangUp
-from ._batch import Member
+from ._batch import Member, Scope
 from ._batcher import Batcher
 from ._credentials import digest
 from ._database import InThread, Rollback, call, in_context, invoke, run
@@ -77,6 +77,8 @@ class Host:
     """The errors that it has a response for, such as `HTTPException`. They pass after the rollback."""
     can_share: bool = True
     """Whether a request may run in a transaction, and in a thread, that it shares with others."""
+    member_scope: Scope | None = None
+    """Makes what the framework gives each request, such as Flask's `g`, for each delivery of a batch."""
     hang_up: HangUp | None = None
     """Django needs none, because under ASGI it cancels the view of a client that has left."""
 

@@ -15,6 +15,7 @@ from ._database import Database, Db
 from ._effects import Emitter
 from ._errors import DeclarationError
 from ._events import Event, check_name, consumed_versions, info, published_versions
+from ._guests import watch_sqlalchemy
 from ._handlers import BATCH_MAX, Consumer, Cron, Operation, Redo, Subscriber, check_batch
 from ._hint import Hint
 from ._personal import personal_fields
@@ -66,6 +67,7 @@ class Registry(Generic[Db]):
         if isinstance(emitter, Consumer) and emitter.batch is None and not is_call:
             emitter = replace(emitter, batch=self._batch)
         self._emitters[name] = emitter
+        watch_sqlalchemy()
 
     def _operations(self) -> list[Operation]:
         return [it for it in self._emitters.values() if isinstance(it, Operation)]

@@ -6,9 +6,12 @@ from typing import NoReturn
 from ._hooks import MustRunAlone
 from ._plain import why_not_plain
 from ._savepoints import Command, only_command
+from ._sql import cached_by_text
 
 # The comment that a tracer appends. It may name the route `/mesh/`, and its characters cannot spell a statement.
 _TRACE_COMMENT = re.compile(r" /\*\w+='[\w%./~-]*'(?:,\w+='[\w%./~-]*')*\*/(?=;?\Z)", re.ASCII)
+
+_why_not_plain = cached_by_text(why_not_plain)
 
 
 class Screen:
@@ -27,7 +30,7 @@ class Screen:
     def admits(self, text: str) -> bool:
         """Whether to send `text`, which is false for the command of a savepoint. Raises if it is not plain."""
         text = _TRACE_COMMENT.sub("", text)
-        why = why_not_plain(text)
+        why = _why_not_plain(text)
         if why is None:
             self._check()
             return True

@@ -53,6 +53,9 @@ class Service(Registry[Db]):
     threads beside those. Handlers run at the isolation level of their connection, which the database, the role, your
     pool or engine, or Django's `OPTIONS` may set. A serialization failure or a deadlock uses no attempt.
 
+    Inside a handler, the pool or engine that the adapter has gives your other code the handler's own transaction. For a
+    second connection, whose commits are its own, use `outside_transaction()`.
+
     The library keeps one connection beside the pool, and probes the database on it every second. That tells the sidecar
     whether your program can work, also with a pool of your own:
 
@@ -62,8 +65,8 @@ class Service(Registry[Db]):
       your other code holds. It ends their sessions, unless they belong to a pooler.
     - A begin on an idle connection that was closed, or that is silent for two seconds, is repeated on a new one.
     - A statement that waits for a lock, or in a pooler's queue, may wait until the handler's `timeout`.
-    - If the pool has no free connection, the delivery is postponed after at most 15 seconds. Give your own SQLAlchemy
-      engine a `pool_timeout` that is shorter than the `timeout`.
+    - The wait for a connection is no part of that `timeout`. After five seconds of it the delivery is postponed, and
+      uses no attempt.
 
     Where you have not set them, a pool's connections get a `connect_timeout` of five seconds and TCP keepalives.
     """

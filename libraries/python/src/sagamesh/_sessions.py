@@ -32,7 +32,7 @@ class Owned:
     def begin(self) -> None:
         session, connection = self._session, self._connection
         _owned[connection] = self
-        event.listen(connection, "before_cursor_execute", _admit)
+        event.listen(connection, "before_cursor_execute", _admit, retval=True)
         event.listen(connection, "commit", _committing)
         session.begin()
         session.connection()
@@ -95,6 +95,16 @@ def owner_of(session: Session) -> Owned | None:
     return _owned.get(session.bind)
 
 
+def is_owned(connection: Connection) -> bool:
+    return connection in _owned
+
+
+def flush(session: Session) -> None:
+    if owned := owner_of(session):
+        owned.check()
+    session.flush()
+
+
 def session_of(db: Any) -> Session:
     session: Session = db() if isinstance(db, scoped_session) else getattr(db, "sync_session", db)
     return session
@@ -134,8 +144,11 @@ def followers_of(session: Session) -> list[Savepoints]:
     return followers
 
 
-def _admit(connection: Connection, *_: Any) -> None:
-    """Refuses the statements of an ended handler that do not pass through its `tx.db`, such as a lazy load's."""
+def _admit(connection: Connection, _cursor: Any, statement: str, parameters: Any, *_: Any) -> tuple[str, Any]:
+    """Refuses the statements of an ended handler that do not pass through its `tx.db`, such as a lazy load's.
+
+    SQLAlchemy wraps a listener that returns nothing, and a batch would then take it for the application's.
+    """
     if owned := _owned.get(connection):
         owned.check()
         lease = current_lease.get()
@@ -144,6 +157,7 @@ def _admit(connection: Connection, *_: Any) -> None:
         elif owned.lease and current_caller() is not owned._caller:
             # A thread does not inherit its handler's lease.
             owned.lease.check()
+    return statement, parameters
 
 
 def _committing(connection: Connection) -> None:

@@ -77,7 +77,7 @@ async def dispatch(service: Registry[Any], kind: str, name: str, body: Any, requ
             work = _answers.call(it, body, request.headers["webhook-id"], attempt)
             return await attempt.run(it.function, work, host.in_spare_thread, host.hang_up)
         case "subscribers", (Subscriber() | SagaStep(has_transaction=True)) as consumer:
-            work = _deliveries.deliver(service, consumer, body if isinstance(body, list) else [body])
+            work = _deliveries.deliver(service, consumer, body if isinstance(body, list) else [body], host.member_scope)
         case "results", Subscriber(record=Record() as record) as it:
             work = _deliveries.record(service, it, record, body)
         case "giveups", Subscriber(give_up=give_up) as it if give_up:

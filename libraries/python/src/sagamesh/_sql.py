@@ -2,7 +2,11 @@
 
 import re
 import string
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from functools import lru_cache
+from typing import TypeVar
+
+T = TypeVar("T")
 
 # PostgreSQL takes every character beyond ASCII for a letter.
 _LETTER = r"A-Za-z_\x80-\U0010ffff"
@@ -27,6 +31,14 @@ _COMMENT_MARK = re.compile(r"/\*|\*/")
 _READING = {"select", "with", "values", "table", "show", "set", "savepoint", "release", "rollback", "(", ";"}
 _WRITING = {"insert", "update", "delete", "merge", "into"}
 _ASCII_LOWER = str.maketrans(string.ascii_uppercase, string.ascii_lowercase)
+# A longer text usually holds its values, and does not come again.
+_CACHED_LENGTH_MAX = 4096
+
+
+def cached_by_text(judge: Callable[[str], T]) -> Callable[[str], T]:
+    """Handlers send the same few statements again and again, and reading one costs about as much as sending it."""
+    cached = lru_cache(1024)(judge)
+    return lambda text: cached(text) if len(text) <= _CACHED_LENGTH_MAX else judge(text)
 
 
 def tokens(text: str) -> Iterator[str]:
@@ -46,6 +58,7 @@ def tokens(text: str) -> Iterator[str]:
             yield token
 
 
+@cached_by_text
 def may_write(text: str) -> bool:
     """Whether a text changes anything, by its words. It cannot tell what an application's function in a query does."""
     words = list(tokens(text))

@@ -76,12 +76,9 @@ async def _hosting(database: Database[Db], lease: Lease) -> AsyncIterator[None]:
     token = current_guests.set(guests)
     try:
         yield
-        await guests.wait_for_background(is_async=database.is_async)
-        guests.check()
-        await database._end_guests(guests, is_kept=True)
-        guests.check()
+        await guests.keep(is_async=database.is_async)
     except BaseException:
-        await database._end_guests(guests, is_kept=False)
+        await guests.discard()
         raise
     finally:
         current_guests.reset(token)

@@ -1,7 +1,13 @@
 """The adapter for Django's ORM, and the mount for its URLs."""
 
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
-from contextlib import AbstractAsyncContextManager, AbstractContextManager, asynccontextmanager, contextmanager, nullcontext
+from contextlib import (
+    AbstractAsyncContextManager,
+    AbstractContextManager,
+    asynccontextmanager,
+    contextmanager,
+    nullcontext,
+)
 from dataclasses import replace
 from functools import partial
 from typing import Any, TypeAlias
@@ -196,7 +202,9 @@ class Django(Adapter[BaseDatabaseWrapper]):
             yield
 
     def _screen(self, db: BaseDatabaseWrapper, screen: Screen) -> AbstractContextManager[None]:
-        return screening(db.connection, screen) if isinstance(db.connection, Connection) else super()._screen(db, screen)
+        return (
+            screening(db.connection, screen) if isinstance(db.connection, Connection) else super()._screen(db, screen)
+        )
 
     @contextmanager
     def _set_connection_aside(self) -> Iterator[None]:

@@ -11,11 +11,12 @@ from werkzeug.exceptions import HTTPException, RequestEntityTooLarge
 
 from . import _http
 from ._credentials import id_of
+from ._guests import watch_sqlalchemy
 from ._handlers import PLACEHOLDER, Operation
 from ._operations import Host, Invocation
 from ._registry import Registry
 from ._routing import sidecar_route
-from .wsgi import RecordRequests, answer_with, application, path_of
+from .wsgi import RecordRequests, answer_with, path_of, serving
 
 __all__ = ["RecordRequests", "mount"]
 
@@ -25,8 +26,8 @@ def mount(
 ) -> None:
     """Adds the sidecar's routes and the operations. Call it after the handlers are declared.
 
-    Every handler runs in the application's context. There, `db.session` of Flask-SQLAlchemy joins the handler's
-    transaction, if the adapter has `db.engine`.
+    Every handler runs in an application context of its own. There, `db.session` of Flask-SQLAlchemy joins the
+    handler's transaction if the adapter has `db.engine`, and otherwise a write on it fails.
 
     An `Idempotency-Key` belongs to Flask-Login's `current_user`, or else to `g.user`.
 
@@ -35,7 +36,9 @@ def mount(
         decorators: Wrap each operation's view, outermost first, such as `login_required`. The sidecar's routes are
             checked by their signature, and skip these and your `before_request` functions.
     """
-    own, of_sidecar = app.wsgi_app, application(service)
+    watch_sqlalchemy()
+    own = app.wsgi_app
+    of_sidecar = serving(service, None, Host(member_scope=app.app_context))
 
     def wsgi_app(environ: WSGIEnvironment, start_response: StartResponse) -> Iterable[bytes]:
         if not sidecar_route(service, environ["REQUEST_METHOD"], path_of(environ)):
@@ -73,7 +76,7 @@ def _view(app: Flask, service: Registry[Any], operation: Operation) -> Callable[
 
 def _release_session(app: Flask) -> None:
     """A login has read its user on `db.session`, which could not join the handler while it keeps that connection."""
-    if extension := app.extensions.get("sqlalchemy"):
+    if (extension := app.extensions.get("sqlalchemy")) and watch_sqlalchemy():
         from ._guest_sessions import release_if_only_read
 
         release_if_only_read(extension.session())

@@ -37,13 +37,12 @@ from ._database import Db, drive, invoke
 from ._drivers import driver_of
 from ._effects import Publishes
 from ._errors import DeclarationError
-from ._guest_sessions import admit_guests, end_sessions, guard_statements
-from ._guests import Guests
+from ._guest_sessions import admit_guests
 from ._lease import Lease, guarding
 from ._patience import limit
 from ._savepoints import Savepoints
 from ._screen import Screen
-from ._sessions import Owned, followers_of, note_error, owner_of, session_of
+from ._sessions import Owned, flush, followers_of, note_error, owner_of, session_of
 from ._shared_sessions import refuse_listeners, screening, sharing
 from ._watch import Watch, selection
 
@@ -133,7 +132,6 @@ class _OnEngine(Adapter[Db]):
             admit_guests(engine.pool, engine, self)
         if not sentinel.adopts(engine):
             return engine
-        guard_statements(engine, self)
         ping = engine.dialect.do_ping
 
         def hold(connection: Any, *_: Any) -> None:
@@ -208,12 +206,8 @@ class _OnEngine(Adapter[Db]):
         bind = session_of(db).bind
         return screening(bind, screen) if isinstance(bind, Connection) else super()._screen(db, screen)
 
-    async def _end_guests(self, guests: Guests, *, is_kept: bool) -> None:
-        if guests.sessions:
-            await self._blocking(_end_sessions, guests, is_kept)
-
     async def _flush(self, db: Db) -> None:
-        await self._blocking(_flush, session_of(db))
+        await self._blocking(flush, session_of(db))
 
     def _refuse_hooks(self) -> None:
         super()._refuse_hooks()
@@ -285,20 +279,7 @@ def _committed(session: Session) -> None:
         function()
 
 
-def _flush(session: Session) -> None:
-    if owned := owner_of(session):
-        owned.check()
-    session.flush()
-
-
-def _end_sessions(guests: Guests, is_kept: bool) -> None:
-    if is_kept:
-        # The rows of the other sessions may refer to those of `tx.db`.
-        _flush(session_of(guests.lease.db))
-    end_sessions(guests, is_kept=is_kept)
-
-
 def _select(session: Session, function: str, arguments: tuple[str, ...]) -> Any:
-    _flush(session)
+    flush(session)
     values = {f"value{place}": value for place, value in enumerate(arguments)}
     return session.scalar(text(selection(function, [f":{name}" for name in values])), values)

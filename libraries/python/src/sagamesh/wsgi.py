@@ -35,7 +35,10 @@ def application(service: Registry[Any], app: WSGIApplication | None = None) -> W
     Args:
         app: Your own application, which gets every other request.
     """
+    return serving(service, app, Host())
 
+
+def serving(service: Registry[Any], app: WSGIApplication | None, host: Host) -> WSGIApplication:
     def serve(environ: WSGIEnvironment, start_response: StartResponse) -> Iterable[bytes]:
         method, path = environ["REQUEST_METHOD"], path_of(environ)
         has_operation = any(operation.method == method for operation, _ in matching(service, path))
@@ -43,7 +46,7 @@ def application(service: Registry[Any], app: WSGIApplication | None = None) -> W
             return app(environ, start_response)
         try:
             answer, bytes_max = route(service, method, path)
-            response = answer_with(answer, environ, _read(environ, bytes_max), Host(), environ)
+            response = answer_with(answer, environ, _read(environ, bytes_max), host, environ)
         except Problem as problem:
             response = Response.of_problem(problem)
         return _send(response, start_response)
