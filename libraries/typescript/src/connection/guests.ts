@@ -47,7 +47,7 @@ export class Guests implements Hosting {
   async host<Result>(handle: () => Promise<Result>): Promise<Result> {
     try {
       const result = await handle();
-      while (this.#present > 0) await this.#awaitReturns();
+      while (this.#present > 0 && !this.#failure) await this.#awaitReturns();
       if (this.#failure) throw this.#failure;
       this.#joinsUntil = -Infinity;
       return result;
