@@ -88,12 +88,7 @@ pub type CodeCheck = fn(&[ContractFolder]) -> anyhow::Result<Vec<Finding>>;
 
 impl Verb {
     /// Runs the subcommand on the `--dir` folders, or else for the project or mesh that the command line selects.
-    pub async fn run_for(
-        self,
-        selection: &Selection,
-        check_code: CodeCheck,
-        format: Format,
-    ) -> anyhow::Result<Outcome> {
+    pub async fn run(self, selection: &Selection, check_code: CodeCheck, format: Format) -> anyhow::Result<Outcome> {
         let sources = match (self.named(selection.project_dir())?, &self) {
             (Some(named), _) => return self.run_on(named, None, check_code, format),
             (None, Self::Check(_)) => Sources::find_with_others(selection, true).await?,

@@ -14,7 +14,6 @@ use cli_base::outcome::{Failure, Outcome};
 use cli_base::output::Format;
 use client::declarations::{Declarations, Sources};
 use client::selection::Selection;
-use project::Project;
 use project::catalogue::{self, Catalogue};
 use serde::Serialize;
 
@@ -66,13 +65,13 @@ struct Report<'a> {
 struct Drawn(String);
 
 impl Draw {
-    /// Draws or checks the `--catalogue` folders, or else the catalogue of the project in the working directory.
+    /// Draws or checks the `--catalogue` folders, or else the project or mesh that the command line selects.
     ///
     /// # Errors
     /// When the catalogue cannot be read.
-    pub fn run(self, format: Format) -> anyhow::Result<Outcome> {
+    pub async fn run(self, selection: &Selection, format: Format) -> anyhow::Result<Outcome> {
         if self.catalogue.is_empty() {
-            return self.draw_from(&Sources::local(Project::find(None)?), format);
+            return self.draw_from(&Sources::find_with_others(selection, self.check).await?, format);
         }
         let mut named = Declarations::default();
         named.catalogue = Catalogue::load(&self.catalogue)?;
@@ -80,14 +79,6 @@ impl Draw {
             named.roles.merge(catalogue::roles(folder)?);
         }
         self.draw(&named, Declarations::default(), format)
-    }
-
-    /// Like [`Self::run`], for the project or mesh that the command line selects.
-    pub async fn run_for(self, selection: &Selection, format: Format) -> anyhow::Result<Outcome> {
-        if !self.catalogue.is_empty() {
-            return self.run(format);
-        }
-        self.draw_from(&Sources::find_with_others(selection, self.check).await?, format)
     }
 
     fn draw_from(&self, sources: &Sources, format: Format) -> anyhow::Result<Outcome> {

@@ -1,9 +1,9 @@
 //! A folder with the seeds of NATS users: `<user>.nk`, and during a rotation `<user>.next.nk` or `<user>.old.nk`.
 
 use std::collections::BTreeSet;
-use std::fs::{DirBuilder, File};
+use std::fs::DirBuilder;
 use std::io::Write;
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;

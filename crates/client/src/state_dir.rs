@@ -1,8 +1,6 @@
 //! The state directory of a `dev` run: a lock for one run at a time, and `dev.json` while it is ready.
 
 use std::fs::{self, File, TryLockError};
-use std::io::Write;
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 

@@ -190,16 +190,16 @@ impl Cli {
             Verb::Capture(capture) => Box::pin(async move { capture.run(&selection, format).await }),
             Verb::Replay(replay) => Box::pin(async move { replay.run(&selection, format).await }),
             Verb::Explore(explore) => Box::pin(async move { explore.run(&selection, format, demo::capture_all).await }),
-            Verb::Graph(draw) => Box::pin(async move { draw.run_for(&selection, format).await }),
+            Verb::Graph(draw) => Box::pin(async move { draw.run(&selection, format).await }),
             Verb::Contracts(Contracts::Pull(command)) => Box::pin(async move { command.run(&selection, format).await }),
             Verb::Contracts(Contracts::Read(command)) => {
-                Box::pin(async move { command.run_for(&selection, shop::contracts::check_sources, format).await })
+                Box::pin(async move { command.run(&selection, shop::contracts::check_sources, format).await })
             }
             Verb::Streams(streams) => {
                 Box::pin(async move { streams.run(&selection.resolve()?, selection.project()?.as_ref(), format).await })
             }
             Verb::Retire(retire) => Box::pin(async move { retire.run(&selection, format).await }),
-            Verb::Nats(command) => Box::pin(async move { command.run_for(&selection, format).await }),
+            Verb::Nats(command) => Box::pin(async move { command.run(&selection, format).await }),
             Verb::Secrets(command) => Box::pin(async move { command.run(&selection) }),
             Verb::Pod(command) => Box::pin(async move { command.run(&selection).await }),
             Verb::Doctor(doctor) => Box::pin(async move { doctor.run(&selection, format).await }),

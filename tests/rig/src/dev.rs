@@ -84,6 +84,7 @@ impl Dev {
         logged.await.unwrap();
     }
 
+    /// What `dev.json` has now.
     pub fn record(&self) -> DevRecord {
         serde_json::from_slice(&fs::read(self.state.join("dev.json")).unwrap()).unwrap()
     }

@@ -3,7 +3,6 @@
 //! The file has the lines `rule: <rule>`, `subject: <subject>` and `expires: <yyyy-mm-dd>`; the rest is free text.
 //! Every run reports a waiver, and an expired one is itself a finding.
 
-use cli_base::json;
 use cli_base::outcome::Failure;
 use envelope::Timestamp;
 use project::contracts::files::ContractFiles;

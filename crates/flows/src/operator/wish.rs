@@ -25,18 +25,44 @@ pub struct Wish {
     pub(super) contract: Option<Arc<Validator>>,
 }
 
-/// The kinds of act. An event is named `<domain>.<event>`, and the other fields are those of an [`Action`].
+/// The kinds of act. Each becomes an [`Action`].
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub enum Subject {
     /// Publishes an offered event.
-    Publish { event: String, body: String },
+    Publish {
+        /// `<domain>.<event>`.
+        event: String,
+        /// A JSON object, which may lack the key's field.
+        body: String,
+    },
     /// Makes a scheduled event due now. Without an id, it takes the next one of each key.
-    Fire { event: String, event_id: Option<Uuid> },
+    Fire {
+        /// `<domain>.<event>`.
+        event: String,
+        /// The id of the scheduled event.
+        event_id: Option<Uuid>,
+    },
     /// Cancels a scheduled event, which is chosen in the same way.
-    Unschedule { event: String, event_id: Option<Uuid> },
+    Unschedule {
+        /// `<domain>.<event>`.
+        event: String,
+        /// The id of the scheduled event.
+        event_id: Option<Uuid>,
+    },
     /// Changes some values of a saga's state.
-    Correct { service: String, saga: String, revision: Option<String>, changes: Vec<Edit>, personal: Vec<String> },
+    Correct {
+        /// The service that has the saga.
+        service: String,
+        /// The saga's name.
+        saga: String,
+        /// The revision of the state that the operator was shown.
+        revision: Option<String>,
+        /// The changes, in the order in which they apply.
+        changes: Vec<Edit>,
+        /// The names of the project's personal fields.
+        personal: Vec<String>,
+    },
 }
 
 /// Why the contract of the event to publish is not known.

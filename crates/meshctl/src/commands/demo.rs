@@ -99,7 +99,7 @@ pub(crate) async fn capture_all(
     requests::check(project)?;
     let folder = testkit::scratch::dir("demo")?;
     let options = Options { real_calls: Some(real_calls), ..options(folder.path(), Folders::default(), build) };
-    let mesh = DevMesh::start_project(project, &options).await?;
+    let mesh = DevMesh::start(project, &options).await?;
     let flows = if project.demo.is_shop() {
         shop::run_demo(&mesh).await?.flows
     } else {
@@ -136,7 +136,7 @@ struct DemoOutput<R> {
 }
 
 async fn show(project: &Project, options: &Options, format: Format) -> anyhow::Result<Outcome> {
-    let mesh = DevMesh::start_project(project, options).await?;
+    let mesh = DevMesh::start(project, options).await?;
     if project.demo.is_shop() {
         replay_and_print(shop::run_demo(&mesh).await?, mesh, project, format).await
     } else {

@@ -151,7 +151,7 @@ impl Dev {
             // The sync has built this project's services on a library.
             let mut rest = project.clone();
             rest.services.iter_mut().filter(|it| it.describe.is_some()).for_each(|it| it.build = None);
-            anyhow::Ok((reloader, DevMesh::start_project(&rest, &options).await?))
+            anyhow::Ok((reloader, DevMesh::start(&rest, &options).await?))
         };
         let (mut reloader, mut mesh) = tokio::select! {
             started = start => started?,

@@ -12,7 +12,6 @@ use cli_base::output::Format;
 use client::declarations::{Contracts, Sources};
 use client::selection::Selection;
 use contracts::catalogue::ServiceEntry;
-use project::Project;
 use project::catalogue::Catalogue;
 use project::nats::{Declaration, User, Users};
 use project::permissions;
@@ -59,7 +58,7 @@ struct Comparison {
 
 impl Verb {
     /// Runs the subcommand for the project or mesh that the command line selects.
-    pub(crate) async fn run_for(self, selection: &Selection, format: Format) -> anyhow::Result<Outcome> {
+    pub(crate) async fn run(self, selection: &Selection, format: Format) -> anyhow::Result<Outcome> {
         // Users are created before their server runs, so do not connect to it when the flags define the users.
         let users_from_flags = match &self {
             Self::Permissions(permissions) => !permissions.catalogue.is_empty() || permissions.folder.dir.is_some(),

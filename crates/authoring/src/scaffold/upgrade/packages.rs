@@ -1,7 +1,6 @@
 //! Finds and replaces the library of each package in Python or TypeScript.
 
 use std::collections::BTreeMap;
-use std::fs;
 use std::path::{Path, PathBuf};
 
 use project::Project;
@@ -49,10 +48,6 @@ impl Installed {
             None => manifests.iter().flat_map(|(_, text)| requirement::all(text)).map(|it| it.version).max(),
         };
         Ok(Self { copy: copy.map(str::to_owned), version })
-    }
-
-    pub(super) fn is_current(&self) -> bool {
-        self.version == Version::parse(CURRENT).ok()
     }
 }
 

@@ -63,19 +63,11 @@ impl Drop for Suspended {
 }
 
 impl DevMesh {
-    /// Starts the shop and returns when every service is ready.
-    ///
-    /// # Errors
-    /// As [`DevMesh::start_project`].
-    pub(crate) async fn start(options: &Options) -> anyhow::Result<Self> {
-        Self::start_project(&Project::shop()?, options).await
-    }
-
     /// Starts a project and returns when every service is ready.
     ///
     /// # Errors
     /// When a build, a server, a migration or a service fails; the error has the end of its log.
-    pub(crate) async fn start_project(project: &Project, options: &Options) -> anyhow::Result<Self> {
+    pub(crate) async fn start(project: &Project, options: &Options) -> anyhow::Result<Self> {
         let submission = Submission::of_run(project, &options.declaration.dir)?;
         let launches = if options.build { programs::build(project).await? } else { programs::find(project).await? };
         let home = Home::open(options.data.as_deref(), &options.logs)?;
