@@ -43,7 +43,8 @@ def each_case(file: str, group: str) -> pytest.MarkDecorator:
 
 def test_plain_statements() -> None:
     cases = read("plain-statements.json")
-    for case in [{"reason": None, "statements": cases["plain"]}, *cases["not_plain"]]:
+    plain: Case = {"reason": None, "statements": cases["plain"]}
+    for case in [plain, *cases["not_plain"]]:
         for text in case["statements"]:
             assert why_not_plain(text) == case["reason"], text
 

@@ -57,7 +57,8 @@ def _guest_connection(guests: Guests) -> Any:
     lease = guests.lease
     if not isinstance(lease.lent, Connection | AsyncConnection):
         raise RuntimeError(f"the pool cannot join the transaction of {lease.name}: use `tx.db`")
-    connection: Any = object.__new__(_guest_class(type(lease.lent)))
+    kind: Any = type(lease.lent)
+    connection: Any = object.__new__(_guest_class(kind))
     connection.__dict__ = vars(lease.lent)
     connection._lease, connection._watch, connection._guest = lease, guests.watch, Guest(guests)
     return connection

@@ -1,4 +1,4 @@
-"""Tells whether a statement may share a transaction. `libraries/plain-statements.json` tests every copy of this rule."""
+"""Tells whether a statement may share a transaction. `libraries/plain-statements.json` tests each copy of this rule."""
 
 import re
 from itertools import dropwhile
@@ -18,7 +18,8 @@ _SUSPECTS = {
     r";\s*\S": "is followed by another",
     r"\b(set_config|set_limit|setseed|isn_weak|lo_open|dblink\w*|pg_settings|pg_temp\w*)\b": "can change the session",
     r"\binto\s*(--|/\*|\b(temp|temporary|local|global)\b)": "can change the session",
-    r"\b(txid_\w+|pg_current_xact_id\w*|[xc]min|[xc]max)\b|(::|\bas\s)\s*xid\b": "reads the identity of its transaction",
+    r"\b(txid_\w+|pg_current_xact_id\w*|[xc]min|[xc]max)\b": "reads the identity of its transaction",
+    r"(::|\bas\s)\s*xid\b": "reads the identity of its transaction",
     r"\bpg_(notify|logical_emit_message)\b": "waits for the commit",
     r"\b(pg_[a-z]|lock_timeout\b)": "uses the state of the server",
     r'\b(mesh"?\s*(\.|--|/\*)|set_context\b)': "uses the schema mesh",

@@ -97,7 +97,7 @@ def _screening_by_events(connection: Connection, screen: Screen) -> Iterator[Non
 
     if found := _listeners(connection, _CURSOR_EVENTS) + _listeners(connection.dialect, _DIALECT_EVENTS):
         raise MustRunAlone(f"the application listens to {found[0][0]}, and its driver is not psycopg 3")
-    kind = connection.__class__
+    kind: Any = connection.__class__
     event.listen(connection, "before_cursor_execute", admit, retval=True)
     vars(connection)["_sagamesh_screen"] = screen
     connection.__class__ = _hiding_its_driver(kind)
