@@ -39,7 +39,7 @@ pub(crate) use select::Wanted;
 /// The arguments of `capture`.
 #[derive(Debug, Clone, Args)]
 #[command(group = clap::ArgGroup::new("which").required(true).multiple(true)
-    .args(["flows", "dead", "since", "state", "anomalous", "event", "service", "cause", "sample"]))]
+    .args(["flows", "dead", "since", "state", "anomalous", "event_type", "service", "cause", "sample"]))]
 #[command(after_long_help = include_str!("capture/help.txt"))]
 pub(crate) struct Capture {
     /// The flows, each by its id or by the key that started it

@@ -45,7 +45,7 @@ pub(crate) struct Selector {
     anomalous: bool,
     /// Only flows with this event: OrderCancelled, or orders.order_cancelled
     #[arg(long = "type", value_name = "EVENT")]
-    event: Option<String>,
+    event_type: Option<String>,
     /// Only flows in which this service published an event, or that wait for it
     #[arg(long)]
     service: Option<String>,
@@ -209,7 +209,7 @@ impl Selector {
             includes_earlier: false,
             states: self.states().map(|state| state.to_string()).collect(),
             anomalous: self.anomalous,
-            event: self.event.clone(),
+            event: self.event_type.clone(),
             may_skip_resting: !self.state.is_empty() && self.state.iter().all(is_overdue),
             covering_events: BTreeSet::new(),
         }
@@ -230,7 +230,7 @@ impl Selector {
         };
         self.states().any(|state| state == flow.state)
             && (!self.anomalous || !flow.anomalies.is_empty())
-            && self.event.as_ref().is_none_or(has)
+            && self.event_type.as_ref().is_none_or(has)
     }
 
     /// Asks what the open flows wait for, and applies the filters that depend on it.
@@ -269,7 +269,7 @@ impl fmt::Display for Selector {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "--since {}", self.since.before(clock::now()))?;
         self.state.iter().try_for_each(|state| write!(f, " --state {state}"))?;
-        self.event.iter().try_for_each(|name| write!(f, " --type {name}"))?;
+        self.event_type.iter().try_for_each(|name| write!(f, " --type {name}"))?;
         self.service.iter().try_for_each(|service| write!(f, " --service {service}"))?;
         self.cause.iter().try_for_each(|cause| write!(f, " --cause {cause}"))?;
         f.write_str(if self.anomalous { " --anomalous" } else { "" })
