@@ -21,13 +21,11 @@ pub(super) const CURSOR_FILES: [&str; 2] =
 /// The crate that starts and inspects test servers, which may lower their durability.
 pub(super) const SERVERS_OF_TESTS: &str = "crates/testkit/";
 
-/// The routines that pass a handler's stricter `synchronous_commit` on to a shared commit, their migrations, and their tests.
-const RAISES_DURABILITY: [&str; 5] = [
+/// The routine that passes a stricter `synchronous_commit` on to a shared commit of 0.5.0, and its migrations.
+const RAISES_DURABILITY: [&str; 3] = [
     "migrations/routines/batches.sql",
     "migrations/mesh/0028_durability.sql",
     "migrations/mesh/0035_library_batches.sql",
-    "crates/mesh/tests/system/consumer/isolation.rs",
-    "crates/mesh/tests/runtime/sql/libraries/batches.rs",
 ];
 
 /// The sources whose statements have to be checked at compile time.
