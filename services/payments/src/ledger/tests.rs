@@ -59,11 +59,11 @@ async fn deleting_snapshots_changes_no_balance() {
     let account = opened(&mut *connection, ALICE, 500).await;
     let account = grown(&mut *connection, account, 2 * snapshot::EVERY + 7).await;
     let taken: Vec<i64> =
-        sqlx::query_scalar("select stream_version from snapshot").fetch_all(&mut **connection).await.unwrap();
+        sqlx::query_scalar("select stream_version from snapshot").fetch_all(&mut *connection).await.unwrap();
     assert_eq!(taken, [2 * snapshot::EVERY], "one per account, the newest");
 
     assert_eq!(load(&mut *connection, ALICE).await.unwrap(), Some(account));
-    sqlx::query("delete from snapshot").execute(&mut **connection).await.unwrap();
+    sqlx::query("delete from snapshot").execute(&mut *connection).await.unwrap();
     assert_eq!(load(&mut *connection, ALICE).await.unwrap(), Some(account));
     let further = grown(&mut *connection, account, account.version + 1).await;
     assert_eq!(load(&mut *connection, ALICE).await.unwrap(), Some(further), "the account goes on without them");
@@ -76,9 +76,9 @@ async fn a_load_starts_at_the_snapshot_unless_another_fold_made_it() {
     let account = opened(&mut *connection, ALICE, 500).await;
     let account = grown(&mut *connection, account, snapshot::EVERY + 1).await;
     let forge = "update snapshot set state = jsonb_set(state, '{balance,minor}', '1000000')";
-    sqlx::query(forge).execute(&mut **connection).await.unwrap();
+    sqlx::query(forge).execute(&mut *connection).await.unwrap();
     assert!(load(&mut *connection, ALICE).await.unwrap().unwrap().balance.minor > 900_000, "the snapshot is not used");
-    sqlx::query("update snapshot set format = 99, state = '{}'").execute(&mut **connection).await.unwrap();
+    sqlx::query("update snapshot set format = 99, state = '{}'").execute(&mut *connection).await.unwrap();
     assert_eq!(load(&mut *connection, ALICE).await.unwrap(), Some(account));
 }
 
@@ -148,7 +148,7 @@ async fn history_cannot_be_edited() {
     for statement in
         ["update event_store set payload = '{}'", "delete from event_store", "truncate event_store cascade"]
     {
-        let refused = sqlx::query(statement).execute(&mut **connection).await;
+        let refused = sqlx::query(statement).execute(&mut *connection).await;
         assert_eq!(violation(refused).0, "23001", "{statement}");
     }
 }
@@ -164,7 +164,7 @@ async fn a_broken_ledger_is_an_error_that_names_the_entry() {
         .bind(ALICE)
         .bind("opened")
         .bind(serde_json::json!({ "balance": euros(0) }))
-        .execute(&mut **connection)
+        .execute(&mut *connection)
         .await
         .unwrap();
     let error = load(&mut *connection, ALICE).await.unwrap_err();

@@ -80,7 +80,7 @@ async fn constraints_reject_invalid_payments() {
         ("update payment set state = 'lost' where state = 'blocked'", "payment_state_check"),
     ];
     for (statement, constraint) in cases {
-        let refused = sqlx::query(statement).execute(&mut **connection).await;
+        let refused = sqlx::query(statement).execute(&mut *connection).await;
         assert_eq!(violation(refused), ("23514".to_owned(), Some(constraint.to_owned())), "{statement}");
     }
 }
