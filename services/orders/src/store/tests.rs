@@ -119,7 +119,7 @@ async fn only_overdue_open_flows_are_taken_the_oldest_first() {
     let mut second = impatient(&database).await;
     assert_eq!(lock_overdue(&mut *second, &[]).await.unwrap(), Some(overdue(4)), "what is locked is skipped");
     let mut third = impatient(&database).await;
-    assert_eq!(lock_overdue(&mut third, &[]).await.unwrap(), None);
+    assert_eq!(lock_overdue(&mut *third, &[]).await.unwrap(), None);
 }
 
 #[tokio::test]
@@ -160,7 +160,7 @@ async fn an_invalid_row_is_an_error_that_names_the_order() {
     let database = database().await;
     let connection = &mut *database.pool().acquire().await.unwrap();
     let order = placed(&mut *connection, 1, ALICE, LATER).await;
-    sqlx::query("update orders set total = 1").execute(&mut **connection).await.unwrap();
+    sqlx::query("update orders set total = 1").execute(&mut *connection).await.unwrap();
     let error = find(&mut *connection, order.order_id).await.unwrap_err();
     assert!(error.to_string().contains(&format!("order {} has an impossible total", order.order_id)), "{error}");
 }
@@ -180,7 +180,7 @@ async fn constraints_reject_invalid_orders() {
         ("delete from orders", "flow_state_order_fkey"),
     ];
     for (statement, constraint) in cases {
-        let error = sqlx::query(statement).execute(&mut **connection).await.unwrap_err();
+        let error = sqlx::query(statement).execute(&mut *connection).await.unwrap_err();
         assert_eq!(error.as_database_error().and_then(|error| error.constraint()), Some(constraint), "{statement}");
     }
 }
