@@ -171,6 +171,11 @@ async fn a_write_that_outlives_a_rollback_fails_unless_its_column_is_waived() {
 
     set(&project, "waive", json!({ "rows": { "cloud/quota.changed_at": "it notes each attempt" } }));
     assert!(checks(&project.json(0, SHORT).await, "made").contains(&"rollbacks"));
+
+    project.replace("mesh.toml", "connection", "request");
+    project.write("wish.sql", "create table wish (env text)");
+    let printed = project.expect(1, &format!("{SHORT} --load envs=wish.sql")).await.out;
+    assert!(printed.contains("envs/request-env fails on EnvRequested: a rollback leaves envs/wish"), "{printed}");
 }
 
 /// The sagas guide quotes this project.

@@ -1,8 +1,10 @@
 """Builds each environment, renews its lease, and takes it down: first the machine, and then the quota."""
 
+import os
 from datetime import timedelta
 from typing import Literal
 
+import psycopg
 from pydantic import BaseModel
 from sagamesh import Effects, Saga, Service, step
 from sagamesh.psycopg import Psycopg, Tx
@@ -22,6 +24,9 @@ class Wish(BaseModel):
 
 @mesh.operation("POST /envs/{env}", only_publishes=True)
 def request_env(tx: Tx[ev.EnvRequested], env: str, wish: Wish) -> None:
+    if "request" in BUGS:
+        with psycopg.connect(os.environ["MESH_DATABASE_URL"]) as other:
+            other.execute("insert into wish values (%s)", [env])
     tx.publish(ev.EnvRequested(env=env, team=wish.team, cpus=wish.cpus))
 
 

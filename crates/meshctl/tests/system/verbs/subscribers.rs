@@ -62,13 +62,11 @@ async fn a_subscriber_is_paused_rehearsed_resumed_and_rebuilt() {
         ("subscribers rebuild orders list-declines --dry-run", "1 messages of payments.payment_declined", 0),
         ("subscribers rebuild orders list-declines", "pass --yes", 2),
         ("subscribers rebuild orders list-declines --yes", "rebuild 1 has finished", 0),
-        ("subscribers list orders", "orders/list-declines runs alone: ", 0),
     ] {
         assert_eq!(until_printed(&caller, line, expected).await, code, "{line}");
     }
     let rows: Vec<i32> = sqlx::query_scalar("select n from decline").fetch_all(database.pool()).await.unwrap();
     assert_eq!(rows, [1]);
-    the_list_in_json_says_why_a_subscriber_runs_alone(&caller).await;
 
     let erase = "--yes --force --skip mesh-observer --skip payments --skip inventory --skip notifications";
     for (line, expected, code) in [
@@ -85,14 +83,20 @@ async fn a_subscriber_is_paused_rehearsed_resumed_and_rebuilt() {
     decline(&nats, place(&running).await, None).await;
     assert_eq!(until_printed(&caller, "doctor", "connections are in use: 1 for list-declines").await, 1);
     blocker.rollback().await.unwrap();
+
+    // With two events, a rebuild tries to share a transaction.
+    decline(&nats, place(&running).await, None).await;
+    until_printed(&caller, "subscribers rebuild orders list-declines --yes --force", "rebuild 3 has finished").await;
+    the_list_says_why_a_subscriber_runs_alone(&caller).await;
     running.stop().await.unwrap();
 }
 
-async fn the_list_in_json_says_why_a_subscriber_runs_alone(caller: &Caller) {
+async fn the_list_says_why_a_subscriber_runs_alone(caller: &Caller) {
+    assert_eq!(until_printed(caller, "subscribers list orders", "orders/list-declines runs alone: ").await, 0);
     let (_, listed) = caller.run(&["subscribers", "list", "orders"]).await;
     let subscribers = listed["services"][0]["subscribers"].as_array().unwrap();
     let alone = Vec::from_iter(subscribers.iter().filter(|it| !it["runs_alone"].is_null()));
     let [alone] = alone[..] else { unreachable!("{listed:#}") };
     assert_eq!(alone["name"], "list-declines");
-    assert!(alone["runs_alone"].as_str().unwrap().contains("txid_current"), "{listed:#}");
+    assert!(alone["runs_alone"].as_str().unwrap().contains("identity of its transaction"), "{listed:#}");
 }
