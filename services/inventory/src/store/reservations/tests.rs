@@ -77,7 +77,7 @@ async fn constraints_reject_invalid_reservations() {
         ("update reservation set state = 'lost', reservation_id = null", "reservation_state_check"),
     ];
     for (statement, constraint) in cases {
-        let refused = sqlx::query(statement).execute(&mut **connection).await;
+        let refused = sqlx::query(statement).execute(&mut *connection).await;
         assert_eq!(violation(refused), ("23514".to_owned(), Some(constraint.to_owned())), "{statement}");
     }
 }

@@ -72,7 +72,7 @@ async fn the_table_itself_refuses_an_oversell() {
     assert_eq!(violation(reserve(&mut *connection, &demand(&[("cup", 6)])).await), refused());
     assert_eq!(violation(release(&mut *connection, &demand(&[("cup", 1)])).await), refused());
     reserve(&mut *connection, &demand(&[("cup", 5)])).await.unwrap();
-    let fewer = sqlx::query("update stock set on_hand = 4").execute(&mut **connection).await;
+    let fewer = sqlx::query("update stock set on_hand = 4").execute(&mut *connection).await;
     assert_eq!(violation(fewer), refused());
     let missing = reserve(&mut *connection, &demand(&[("fan", 1)])).await;
     assert!(matches!(missing, Err(sqlx::Error::RowNotFound)), "{missing:?}");
