@@ -185,7 +185,8 @@ impl Cron {
             Source::Typed { major, .. } => *major,
             Source::Remote { .. } => answered.first().map_or(1, |event| event.newest.event_type.major),
         };
-        let Some(mut tx) = timer::begin_tick(pool, context, self.name, id).await? else { return Ok(false) };
+        let tx = Tx::begin_upkeep(&pool.clone().into(), context, self.name, id).await?;
+        let Some(mut tx) = timer::admit_tick(tx, context).await? else { return Ok(false) };
         // A rollback of the database brings an old row back, and the recovery records the runs since then as sent.
         let claim = sqlx::query_scalar!(
             r#"

@@ -7,7 +7,6 @@ use std::time::Duration;
 use contracts::Publishes;
 use sqlx::PgPool;
 use tokio_util::sync::CancellationToken;
-use uuid::Uuid;
 
 use super::failure::Failure;
 use super::tx::Tx;
@@ -114,9 +113,8 @@ pub(crate) async fn tick<T: Timer>(
     context: Arc<ServiceContext>,
 ) -> Result<Progress, Failure> {
     // A tick that does not call `continue_flow` starts a new flow. A fresh root id keeps its events unique.
-    let Some(mut tx) = begin_tick(&pool, &context, T::NAME, context.clock.draw_id()).await? else {
-        return Ok(Progress::Idle);
-    };
+    let tx = Tx::begin_root(&pool.into(), &context, T::NAME, context.clock.draw_id()).await?;
+    let Some(mut tx) = admit_tick(tx, &context).await? else { return Ok(Progress::Idle) };
     let ticked = async {
         let progress = timer.tick(&mut tx).await?;
         tx.refuse_reused_cause().await?;
@@ -134,15 +132,9 @@ pub(crate) async fn tick<T: Timer>(
     }
 }
 
-/// Begins the transaction of a tick; `None` while the database's history is incomplete. The check follows `BEGIN`, because a tick
+/// Rolls the transaction of a tick back while the database's history is incomplete. The check follows `BEGIN`, because a tick
 /// that began before a failover gets its transaction only after the recovery.
-pub(super) async fn begin_tick(
-    pool: &PgPool,
-    context: &Arc<ServiceContext>,
-    name: &str,
-    root_id: Uuid,
-) -> sqlx::Result<Option<Tx>> {
-    let tx = Tx::begin_root(&pool.clone().into(), context, name, root_id).await?;
+pub(super) async fn admit_tick(tx: Tx, context: &ServiceContext) -> sqlx::Result<Option<Tx>> {
     if context.history.is_complete() {
         return Ok(Some(tx));
     }

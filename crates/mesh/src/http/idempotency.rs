@@ -235,7 +235,10 @@ pub(super) async fn claim(tx: &mut Tx, claim: &Claim) -> sqlx::Result<KeyState> 
     )
     .fetch_optional(&mut **tx)
     .await?;
-    let Some(row) = stored else { return Ok(KeyState::New) };
+    let Some(row) = stored else {
+        confirm_new(tx, claim).await?;
+        return Ok(KeyState::New);
+    };
     if !claim.is_same_request(&row.scope, &row.fingerprint, row.credentials.as_deref()) {
         return Ok(KeyState::OtherRequest);
     }
@@ -248,6 +251,20 @@ pub(super) async fn claim(tx: &mut Tx, claim: &Claim) -> sqlx::Result<KeyState> 
         headers: serde_json::from_str(&row.headers).map_err(|error| undecodable(error.into()))?,
         body: Bytes::from(row.body),
     }))
+}
+
+/// Above `read committed`, the snapshot is older than the lock. This gives a serialization failure if it hides the stored key.
+async fn confirm_new(tx: &mut Tx, claim: &Claim) -> sqlx::Result<()> {
+    if tx.is_known_as_read_committed() {
+        return Ok(());
+    }
+    let confirm = sqlx::query!(
+        "select from mesh.confirm_new_key($1, $2, $3) where mesh.has_one_snapshot()",
+        claim.operation,
+        claim.key.0,
+        claim.scope
+    );
+    confirm.execute(&mut **tx).await.map(drop)
 }
 
 /// Stores the reply for later requests with this key.

@@ -95,18 +95,34 @@ async fn a_conflicting_transaction_is_retried_from_the_start() {
 #[tokio::test]
 async fn a_persistent_conflict_is_returned_to_the_client() {
     let shop = Shop::open().await;
-    let response = shop.post("/stumble/40001").json(&json!({ "amount": 9 })).send().await.unwrap();
+    let response = shop.post("/stumble/40001").json(&json!({ "amount": 99 })).send().await.unwrap();
     assert_eq!(response.status(), StatusCode::SERVICE_UNAVAILABLE);
     assert_eq!(response.headers()["retry-after"], "1");
-    assert_eq!(shop.runs.load(Ordering::Relaxed), 3);
+    assert_eq!(shop.runs.load(Ordering::Relaxed), 12);
     let (status, _) = problem(shop.post("/stumble/23505").json(&json!({ "amount": 99 }))).await;
     assert_eq!(status, StatusCode::CONFLICT, "a persistent unique violation is not a race");
     assert_eq!(shop.value("stumbled").await, 0);
 }
 
+/// Opens a shop whose session ends during its first commit, and during each of the tally `cursed`.
+async fn shop_that_loses_commits() -> Shop {
+    let strike = "
+        create sequence doom;
+        create function strike() returns trigger language plpgsql as $$
+        begin
+            if new.name = 'cursed' or nextval('doom') = 1 then perform pg_terminate_backend(pg_backend_pid()); end if;
+            return null;
+        end $$;
+        create constraint trigger strike after insert or update on tally deferrable initially deferred
+            for each row execute function strike()";
+    let shop = Shop::open().await;
+    sqlx::raw_sql(strike).execute(shop.bed.pool()).await.unwrap();
+    shop
+}
+
 #[tokio::test]
 async fn an_ambiguous_commit_is_resolved_by_the_idempotency_key() {
-    let shop = Shop::open().await;
+    let shop = shop_that_loses_commits().await;
     // A terminated session reports its error before it frees the key, so the rerun may rightly answer 409. Without a rerun, the
     // answer would be 503.
     let status = wait::until("the key to be free", PATIENCE, || async {
@@ -119,7 +135,7 @@ async fn an_ambiguous_commit_is_resolved_by_the_idempotency_key() {
 
 #[tokio::test]
 async fn an_ambiguous_commit_without_a_key_is_reported_as_unknown() {
-    let shop = Shop::open().await;
+    let shop = shop_that_loses_commits().await;
     let (status, problem) = problem(shop.post("/tallies/doomed").json(&json!({ "amount": 1 }))).await;
     assert_eq!(status, StatusCode::SERVICE_UNAVAILABLE);
     assert!(problem["detail"].as_str().unwrap().contains("may have been done"), "{problem}");
@@ -128,7 +144,7 @@ async fn an_ambiguous_commit_without_a_key_is_reported_as_unknown() {
 
 #[tokio::test]
 async fn a_commit_that_stays_ambiguous_is_reported_as_unknown_in_spite_of_a_key() {
-    let shop = Shop::open().await;
+    let shop = shop_that_loses_commits().await;
     // A terminated session may still hold the key, which gives 409.
     let answer = wait::until("an answer of the last run", PATIENCE, || async {
         let (status, problem) = problem(shop.add("/tallies/cursed", "k-1")).await;

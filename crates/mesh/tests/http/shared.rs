@@ -23,12 +23,10 @@ fn burst(shop: &Shop) -> impl Iterator<Item = RequestBuilder> {
     (0..40).map(|n| shop.add(&format!("/together/t{n}"), &format!("k-{n}")))
 }
 
-/// Sends a [`burst`] to a new shop, on which `prepare` has run, until some requests share a commit. Whether they do depends on
-/// when they arrive.
-async fn shared_burst(prepare: &'static str) -> (Shop, Vec<(StatusCode, Value)>) {
+/// Sends a [`burst`] to a new shop until some requests share a commit. Whether they do depends on when they arrive.
+async fn shared_burst() -> (Shop, Vec<(StatusCode, Value)>) {
     let shared = wait::until("a shared commit", PATIENCE, || async {
         let shop = Shop::open().await;
-        sqlx::raw_sql(prepare).execute(shop.bed.pool()).await.unwrap();
         let answers = at_once(burst(&shop)).await;
         assert!(answers.iter().all(|(status, _)| *status == StatusCode::CREATED), "{answers:?}");
         let commits = sqlx::query_scalar("select count(distinct xmin::text) from tally").fetch_one(shop.bed.pool());
@@ -40,7 +38,7 @@ async fn shared_burst(prepare: &'static str) -> (Shop, Vec<(StatusCode, Value)>)
 
 #[tokio::test]
 async fn requests_share_commits_and_each_has_its_own_event_and_stored_reply() {
-    let (shop, answers) = shared_burst("").await;
+    let (shop, answers) = shared_burst().await;
     let ids: HashSet<String> = answers.iter().map(|(_, body)| body["change_id"].to_string()).collect();
     assert_eq!((ids.len(), shop.published().await, shop.stored_replies().await), (40, 40, 40));
 
@@ -52,7 +50,9 @@ async fn requests_share_commits_and_each_has_its_own_event_and_stored_reply() {
 async fn a_local_setting_ends_with_its_request() {
     let note = "alter table tally add found text default nullif(current_setting('app.tenant', true), ''),
                                   add tenant text default set_config('app.tenant', 'mine', true)";
-    let (shop, _) = shared_burst(note).await;
+    let shop = Shop::open().await;
+    sqlx::raw_sql(note).execute(shop.bed.pool()).await.unwrap();
+    at_once(burst(&shop)).await;
     let counts = sqlx::query_as("select count(tenant), count(found) from tally");
     let counts: (i64, i64) = counts.fetch_one(shop.bed.pool()).await.unwrap();
     assert_eq!(counts, (40, 0), "requests, and those that found a tenant");

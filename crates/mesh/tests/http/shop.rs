@@ -28,18 +28,7 @@ pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
 
 const SHOP: ContextKey<String> = ContextKey::new("shop");
 
-const TABLES: &str = "
-    create table tally (name text primary key, value bigint not null);
-    create sequence doom;
-    create function strike() returns trigger language plpgsql as $$
-    begin
-        if new.name = 'cursed' or new.name like 'doomed%' and nextval('doom') = 1 then perform pg_terminate_backend(pg_backend_pid()); end if;
-        return null;
-    end $$;
-    -- Deferred, so that it strikes during COMMIT.
-    create constraint trigger strike after insert or update on tally deferrable initially deferred
-        for each row execute function strike();
-";
+const TABLES: &str = "create table tally (name text primary key, value bigint not null)";
 
 /// A tally was changed.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]

@@ -1,11 +1,13 @@
-//! Database settings made by others either do not affect a service, or make it refuse to start.
+//! Database settings made by others are respected, do not affect a service, or make it refuse to start.
 
-use mesh::testing::Running;
-use mesh::{Failure, Progress, Timer, Tx};
+use std::time::Duration;
+
+use mesh::testing::{Running, TestBed};
+use mesh::{Failure, Handled, Policy, Progress, Received, Subscriber, Timer, Tx};
 use testkit::{Postgres, PostgresOptions};
 
 use crate::fixtures::rows::sent;
-use crate::probe::{AnswerOpened, Opened, SERVICE, service};
+use crate::probe::{Opened, SERVICE, opened, service};
 use crate::world::{World, database, execute};
 
 /// A timer that asserts its isolation level. Its transaction begins like a request's.
@@ -16,30 +18,52 @@ impl Timer for Isolation {
 
     async fn tick(&self, tx: &mut Tx) -> Result<Progress, Failure> {
         let level: String = sqlx::query_scalar("show transaction_isolation").fetch_one(&mut *tx).await?;
-        assert_eq!(level, "read committed");
+        assert_eq!(level, "serializable");
         Ok(Progress::Idle)
     }
 }
 
+/// Sells the only seat if it finds that free, and relies on the isolation level for the rest.
+struct SellsSeat;
+
+impl Subscriber for SellsSeat {
+    type Event = Opened;
+    const NAME: &'static str = "sells-seat";
+
+    fn policy(&self) -> Policy {
+        Policy { attempts_max: 1, ..Policy::default() }
+    }
+
+    async fn handle(&self, tx: &mut Tx, received: Received<Opened>) -> Result<Handled, Failure> {
+        if sqlx::query("select from sale").fetch_optional(&mut *tx).await?.is_some() {
+            return Ok(Handled::NoEffect("sold_out"));
+        }
+        // Other buyers find the seat free meanwhile.
+        tokio::time::sleep(Duration::from_millis(200)).await;
+        sqlx::query("insert into sale values ($1)").bind(received.event.id).execute(&mut *tx).await?;
+        Ok(Handled::Effect)
+    }
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_serializable_default_affects_no_transaction_or_statement() {
+async fn handlers_keep_a_serializable_default_and_the_relay_does_not_need_it() {
     let options = PostgresOptions::new().without_fsync().setting("default_transaction_isolation", "serializable");
     let postgres = Postgres::start(options).await.unwrap();
     let world = World::on(&postgres).await;
-    let only_read_committed = "check (current_setting('transaction_isolation') = 'read committed') not valid";
-    for table in ["effect", "mesh.outbox", "mesh.outbox_sent"] {
-        execute(world.pool(), format!("alter table {table} add {only_read_committed}")).await;
-    }
-    let running = world.run(service().subscribe(AnswerOpened::always())).await;
-    running.publish(&[Opened { id: uuid::Uuid::from_u128(1), n: 1 }]).await.unwrap();
-    world.until_count("select count(*) from mesh.outbox_sent", 2).await;
+    let only = |level: &str| format!("check (current_setting('transaction_isolation') = '{level}') not valid");
+    execute(world.pool(), format!("create table sale (buyer uuid); alter table sale add {}", only("serializable")))
+        .await;
+    execute(world.pool(), format!("alter table mesh.outbox_sent add {}", only("read committed"))).await;
+    let running = world.run(service().subscribe(SellsSeat)).await;
+    running.publish(&Vec::from_iter((1..=8).map(|buyer| opened(buyer, 1)))).await.unwrap();
+    world.until_count("select count(*) from mesh.inbox", 8).await;
+    world.until_count("select count(*) from mesh.outbox_sent", 8).await;
     running.stop().await.unwrap();
+    assert_eq!(world.count("select count(*) from sale").await, 1);
+    assert_eq!(world.count("select count(*) from mesh.dead_letter").await, 0);
 
     // These connections lack the runtime's session settings, as they would behind a pooler.
-    let bed = mesh::testing::TestBed::new(service().subscribe(AnswerOpened::always()), world.pool().clone());
-    bed.tick(&Isolation.into()).await.unwrap();
-    bed.deliver(&Opened { id: uuid::Uuid::from_u128(2), n: 1 }).await.unwrap();
-    assert_eq!(world.count("select count(*) from effect").await, 2);
+    TestBed::new(service(), world.pool().clone()).tick(&Isolation.into()).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

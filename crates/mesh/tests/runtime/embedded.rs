@@ -1,12 +1,10 @@
 //! Tests a service embedded in an application, which publishes in its own transactions.
 
-use std::sync::Arc;
-
 use mesh::testing::TestBed;
 use mesh::{OutboxError, Publishes, publishes};
-use tracing::Dispatch;
 use uuid::Uuid;
 
+use crate::fixtures::log::Log;
 use crate::fixtures::order::numbers;
 use crate::probe::{AnswerOpened, Opened, SERVICE, opened, service};
 use crate::world::{World, database, execute};
@@ -98,12 +96,7 @@ async fn mistakes_in_an_application_are_named_and_its_events_still_published() {
         id: Uuid,
     }
 
-    let folder = testkit::scratch::dir("log").unwrap();
-    let log = folder.path().join("log");
-    // With only one dispatcher, `tracing` would let another test's thread decide that nobody listens.
-    let _second = Dispatch::new(tracing_subscriber::registry());
-    let writer = Arc::new(std::fs::File::create(&log).unwrap());
-    let _logging = tracing::subscriber::set_default(tracing_subscriber::fmt().with_writer(writer).finish());
+    let log = Log::capture();
     let world = World::start().await;
     let mesh = service().publisher("api", publishes![Declared]).start(world.config(), world.pool()).await.unwrap();
     let (events, event) = (mesh.publisher("typo"), Declared { id: Uuid::max() });
@@ -132,9 +125,8 @@ async fn mistakes_in_an_application_are_named_and_its_events_still_published() {
     tx.commit().await.unwrap();
     world.until_count("select count(*) from mesh.outbox_sent", 3).await;
     mesh.shutdown().await.unwrap();
-    let log = std::fs::read_to_string(log).unwrap();
     for (text, lines) in [("typo", 1), ("probe.unlisted", 1), ("probe.declared", 0), ("above read committed", 1)] {
-        assert_eq!(log.lines().filter(|line| line.contains(text)).count(), lines, "{text} in {log}");
+        log.assert_lines(text, lines);
     }
 }
 

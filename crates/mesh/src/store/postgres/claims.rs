@@ -76,10 +76,7 @@ async fn why_not(connection: &mut PgConnection, event_id: Uuid, subscriber: &str
 
 /// Whether the subscriber is being rebuilt, so that none of its deliveries may be claimed.
 pub(crate) async fn is_being_rebuilt(connection: &mut PgConnection, subscriber: &str) -> sqlx::Result<bool> {
-    let select = sqlx::query_scalar!(
-        r#"select exists (select from mesh.rebuild where subscriber = $1 and state in ('resetting', 'feeding')) as "is_running!""#,
-        subscriber,
-    );
+    let select = sqlx::query_scalar!(r#"select mesh.is_being_rebuilt($1) as "is_running!""#, subscriber,);
     select.fetch_one(connection).await
 }
 

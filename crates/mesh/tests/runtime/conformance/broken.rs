@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
 use mesh::{BatchSubscriber, Failure, Handled, OrReject, Received, Subscriber, Tx};
-use sqlx::{PgConnection, PgPool};
+use sqlx::{PgExecutor, PgPool};
 use uuid::Uuid;
 
 use crate::probe::{Answered, Opened};
@@ -34,12 +34,12 @@ pub(crate) enum Fault {
 #[derive(Debug, Clone)]
 pub(crate) struct Broken(pub(crate) Fault);
 
-async fn insert(connection: &mut PgConnection, event_id: Uuid, key: Uuid, n: i64) -> sqlx::Result<()> {
+async fn insert(db: impl PgExecutor<'_>, event_id: Uuid, key: Uuid, n: i64) -> sqlx::Result<()> {
     sqlx::query("insert into effect (event_id, key, n) values ($1, $2, $3)")
         .bind(event_id)
         .bind(key)
         .bind(n)
-        .execute(connection)
+        .execute(db)
         .await?;
     Ok(())
 }
@@ -53,26 +53,27 @@ impl Subscriber for Broken {
         let count = i64::from(n);
         match &self.0 {
             #[expect(clippy::disallowed_methods, reason = "the mistake that is to be caught")]
-            Fault::DrawnId => insert(tx, event_id, Uuid::now_v7(), count).await?,
-            Fault::Memory(handled) => insert(tx, event_id, id, handled.fetch_add(1, Ordering::Relaxed)).await?,
+            Fault::DrawnId => insert(&mut *tx, event_id, Uuid::now_v7(), count).await?,
+            Fault::Memory(handled) => insert(&mut *tx, event_id, id, handled.fetch_add(1, Ordering::Relaxed)).await?,
             Fault::OwnConnection(pool) => {
                 let mut own = pool.acquire().await?;
                 sqlx::query("delete from effect where event_id = $1").bind(event_id).execute(&mut *own).await?;
-                insert(&mut own, event_id, id, count).await?;
+                insert(&mut *own, event_id, id, count).await?;
             }
             Fault::EarlyCommit => {
-                insert(tx, event_id, id, count).await?;
+                insert(&mut *tx, event_id, id, count).await?;
                 sqlx::raw_sql("commit; begin").execute(&mut *tx).await?;
             }
             Fault::SwallowedError => {
-                let _ = insert(tx, event_id, id, count).await;
+                let _ = insert(&mut *tx, event_id, id, count).await;
             }
-            Fault::RejectedError => insert(tx, event_id, id, count).await.or_reject()?,
+            Fault::RejectedError => insert(&mut *tx, event_id, id, count).await.or_reject()?,
             Fault::OnlyAlone => {
-                sqlx::query("select 1 / (current_setting('lock_timeout') <> '100ms')::integer")
+                sqlx::query("select 1 / (current_setting($1) <> '100ms')::integer")
+                    .bind("lock_timeout")
                     .execute(&mut *tx)
                     .await?;
-                insert(tx, event_id, id, count).await?;
+                insert(&mut *tx, event_id, id, count).await?;
             }
             Fault::Idle => return Ok(Handled::NoEffect("idle")),
         }
@@ -81,7 +82,7 @@ impl Subscriber for Broken {
     }
 }
 
-/// Counts and answers a batch of events, with ids derived from each event or, wrongly, from the batch.
+/// Counts and answers a batch of events, with ids derived from each event or, wrongly, from the first.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct CountOpened {
     pub(crate) derives: bool,
@@ -92,14 +93,8 @@ impl BatchSubscriber for CountOpened {
     const NAME: &'static str = "count-opened";
 
     async fn handle(&self, tx: &mut Tx, batch: &[Received<Opened>]) -> Result<Vec<Handled>, Failure> {
-        let ids: Vec<Uuid> = batch
-            .iter()
-            .map(
-                |received| {
-                    if self.derives { tx.derive_id_for(&received.metadata, "count") } else { tx.derive_id("count") }
-                },
-            )
-            .collect();
+        let causes = batch.iter().map(|received| if self.derives { received } else { &batch[0] });
+        let ids: Vec<Uuid> = causes.map(|cause| tx.derive_id_for(&cause.metadata, "count")).collect();
         let keys: Vec<Uuid> = batch.iter().map(|received| received.event.id).collect();
         sqlx::query("insert into effect (event_id, key, n) select *, 1 from unnest($1::uuid[], $2::uuid[])")
             .bind(&ids)
@@ -125,7 +120,7 @@ macro_rules! named {
 
             async fn handle(&self, tx: &mut Tx, received: Received<Opened>) -> Result<Handled, Failure> {
                 let Opened { id, n } = received.event;
-                insert(tx, received.metadata.id, id, i64::from(n)).await?;
+                insert(&mut *tx, received.metadata.id, id, i64::from(n)).await?;
                 tx.publish(&Answered { id, n })?;
                 Ok(Handled::Effect)
             }

@@ -1,15 +1,16 @@
-//! Tests deferred writes in the shared transaction of a test bed.
+//! Tests deferred writes and derived ids in the shared transaction of a test bed.
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use mesh::testing::TestBed;
-use mesh::{Failure, Handled, Received, Subscriber, Tx};
+use mesh::{BatchSubscriber, Failure, Handled, Received, Subscriber, Tx};
 use sqlx::PgPool;
 use sqlx::postgres::PgPoolOptions;
 use testkit::TestDatabase;
 
+use crate::fixtures::log::Log;
 use crate::probe::{Opened, opened, service};
 use crate::world::{PATIENCE, count, database, execute};
 
@@ -56,7 +57,7 @@ async fn held_back(bed: &TestBed) -> Vec<i32> {
     select.fetch_all(bed.pool()).await.unwrap()
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test]
 async fn a_bed_holds_the_writes_of_a_batch_back_also_after_a_failure() {
     let (_database, bed, _) = bed(INSERT).await;
     assert_eq!(deliver(&bed, 12..=14).await, ["handled", "retry", "handled"]);
@@ -71,13 +72,14 @@ async fn a_bed_holds_the_writes_of_a_batch_back_also_after_a_failure() {
 }
 
 #[tokio::test]
-async fn a_bed_refuses_a_batch_on_a_runtime_that_would_hold_nothing_back() {
-    let bed = TestBed::new(service(), database().await.pool().clone());
-    let refused = bed.deliver_batch(&[opened(1, 1)]).await.unwrap_err().to_string();
-    assert!(refused.contains(r#"#[tokio::test(flavor = "multi_thread")]"#), "{refused}");
+async fn no_value_of_a_write_that_is_held_back_is_in_the_text_of_its_query() {
+    let (_database, bed, _) = bed(INSERT).await;
+    assert_eq!(deliver(&bed, 4_711_081..=4_711_082).await, ["handled"; 2]);
+    assert_eq!(held_back(&bed).await, [4_711_081, 4_711_082]);
+    assert_eq!(count(bed.pool(), "select count(*) from seen where query ~ '471108|NULL'").await, 0);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test]
 async fn a_write_with_a_result_outlives_a_migration_of_its_columns() {
     for sql in [
         "insert into seen (n, texts) values ($1, $2) returning *",
@@ -94,7 +96,7 @@ async fn a_write_with_a_result_outlives_a_migration_of_its_columns() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test]
 async fn a_null_element_stays_null_with_array_nulls_off() {
     let (_database, bed, _) = bed(INSERT).await;
     assert_eq!(deliver(&bed, 1..=3).await, ["handled"; 3]);
@@ -105,7 +107,7 @@ async fn a_null_element_stays_null_with_array_nulls_off() {
     assert_eq!(held_back(&bed).await, [1, 3]);
 }
 
-/// Notes the tenant that its deferred write finds. In event 1, a migration first adds a trigger that sets the tenant.
+/// Notes the tenant that its deferred write finds. In event 2, a migration first adds a trigger that sets the tenant.
 struct MeetsMigration(PgPool);
 
 impl Subscriber for MeetsMigration {
@@ -113,7 +115,7 @@ impl Subscriber for MeetsMigration {
     const NAME: &'static str = "meets-migration";
 
     async fn handle(&self, tx: &mut Tx, received: Received<Opened>) -> Result<Handled, Failure> {
-        if received.event.n == 1 {
+        if received.event.n == 2 {
             let migration = "
                 create function set_tenant() returns trigger language plpgsql as $$ begin
                     perform set_config('app.tenant', 'of an earlier handler', true);
@@ -130,9 +132,9 @@ impl Subscriber for MeetsMigration {
     }
 }
 
-/// The transaction is the connection's first, so it has surveyed the schema itself, just before the migration.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_trigger_that_is_added_after_the_survey_of_the_same_transaction_is_noticed() {
+/// The transaction is the first, so it has checked the schema itself, just before the migration.
+#[tokio::test]
+async fn a_trigger_that_is_added_during_a_shared_transaction_is_noticed() {
     let database = database().await;
     let pool = database.pool();
     execute(pool, "create table found (tenant text)").await;
@@ -141,4 +143,34 @@ async fn a_trigger_that_is_added_after_the_survey_of_the_same_transaction_is_not
 
     let tenants: Vec<Option<String>> = sqlx::query_scalar("select tenant from found").fetch_all(pool).await.unwrap();
     assert_eq!(tenants, [None, None, None]);
+}
+
+/// Derives one id as if its batch had a single event, and stores it for each event beside the right one.
+struct DerivesOneId;
+
+impl BatchSubscriber for DerivesOneId {
+    type Event = Opened;
+    const NAME: &'static str = "derives-one-id";
+
+    async fn handle(&self, tx: &mut Tx, batch: &[Received<Opened>]) -> Result<Vec<Handled>, Failure> {
+        let id = tx.derive_id("receipt");
+        for received in batch {
+            let right = tx.derive_id_for(&received.metadata, "receipt");
+            tx.defer("insert into effect (event_id, key, n) values ($1, $2, 0)").bind(id).bind(right).await?;
+        }
+        Ok(vec![Handled::Effect; batch.len()])
+    }
+}
+
+#[tokio::test]
+async fn a_batch_subscriber_that_calls_derive_id_gets_one_event_at_a_time() {
+    let log = Log::capture();
+    let database = database().await;
+    let bed = TestBed::new(service().subscribe_batch(DerivesOneId), database.pool().clone());
+    assert_eq!(deliver(&bed, 1..=3).await, ["handled"; 3]);
+    assert_eq!(deliver(&bed, 4..=6).await, ["handled"; 3]);
+
+    assert_eq!(count(bed.pool(), "select count(distinct event_id) from effect where event_id = key").await, 6);
+    assert_eq!(count(bed.pool(), "select count(*) from effect").await, 6);
+    log.assert_lines("it calls `derive_id`", 1);
 }

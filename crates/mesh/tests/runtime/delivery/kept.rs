@@ -6,6 +6,7 @@ use mesh::{DeadReason, ParkReason, Retry, RetryCause, Verdict};
 use uuid::Uuid;
 
 use super::{bed, raw_event};
+use crate::fixtures::log::Log;
 use crate::probe::{Act, AnswerOpened};
 use crate::world::{count, database, execute};
 
@@ -159,4 +160,24 @@ fn newer_major() -> envelope::RawMessage {
         }
     }
     raw
+}
+
+#[tokio::test]
+async fn only_a_dead_letter_is_logged_as_one() {
+    let log = Log::capture();
+    let database = database().await;
+    let subscriber = AnswerOpened::script(|received| match received.event.n {
+        1 => Act::Fail("for a long time"),
+        _ => Act::Reject,
+    })
+    .waiting(Duration::from_secs(36_000));
+    let bed = bed(&database, &subscriber);
+    for n in [1, 2] {
+        let verdict = bed.deliver_message(raw_event(1, n), false).await.remove(0).1;
+        assert!(matches!(verdict, Verdict::Parked(_)), "{verdict:?}");
+    }
+    log.assert_lines("the delivery is parked", 2);
+    log.assert_lines("dead-lettered", 0);
+    bed.deliver_message(raw_event(2, 2), false).await;
+    log.assert_lines("dead-lettered", 1);
 }

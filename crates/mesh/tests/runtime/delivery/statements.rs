@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use mesh::testing::TestBed;
-use mesh::{DeadReason, Failure, Handled, OrReject, Policy, Received, RetryCause, Subscriber, Tx, Verdict};
+use mesh::{DeadReason, Failure, Handled, OrReject, ParkReason, Policy, Received, RetryCause, Subscriber, Tx, Verdict};
 use sqlx::{AssertSqlSafe, PgPool};
 
 use super::raw_event;
@@ -57,6 +57,17 @@ async fn a_transaction_conflict_is_retried_at_once_and_uses_no_attempt() {
         assert_eq!(count(database.pool(), "select count(*) from mesh.delivery_attempt").await, 0);
         assert_eq!(count(database.pool(), "select count(*) from mesh.outbox").await, 1);
     }
+}
+
+#[tokio::test]
+async fn a_serialization_failure_that_persists_parks_the_delivery_and_uses_no_attempt() {
+    let database = database().await;
+    let failing = "do $$ begin raise exception 'lost' using errcode = '40001'; end $$";
+    let losing = Statement { failing, times: u32::MAX, swallowed: false, publishes: false, entered: AtomicU32::new(0) };
+    let bed = TestBed::new(service().subscribe(losing), database.pool().clone());
+    let verdict = bed.deliver_message(raw_event(1, 1), false).await.remove(0).1;
+    assert!(matches!(verdict, Verdict::Parked(ParkReason::Retrying(_))), "{verdict:?}");
+    assert_eq!(count(database.pool(), "select attempts::bigint from mesh.dead_letter").await, 0);
 }
 
 /// After a failed statement, PostgreSQL answers COMMIT with a rollback and no error.

@@ -2,15 +2,12 @@
 
 mod values;
 
-use std::sync::OnceLock;
-
 use futures_util::future::BoxFuture;
 use mesh::{Failure, Handled, Policy, Received, Subscriber, Tx};
-use sqlx::PgPool;
 
-use super::shared::{EVENTS, run, until_no_rerun};
+use super::shared::{EVENTS, run};
 use crate::probe::{Answered, Opened, opened, service};
-use crate::world::{World, execute};
+use crate::world::World;
 
 type Handler = for<'t> fn(&'t mut Tx, i32) -> BoxFuture<'t, Result<(), Failure>>;
 
@@ -38,9 +35,9 @@ const SEEN: &str = "create table seen (n int primary key, found text, query text
 
 const SETTLED: &str = "select count(*) from mesh.inbox";
 
-async fn handle(tables: &str, handler: Handler) -> World {
+async fn handle(handler: Handler) -> World {
     let world = World::start().await;
-    sqlx::raw_sql(sqlx::AssertSqlSafe(format!("{SEEN}; {tables}"))).execute(world.pool()).await.unwrap();
+    sqlx::raw_sql(SEEN).execute(world.pool()).await.unwrap();
     let running = run(&world, service().subscribe(Writes(handler))).await;
     world.until_count(SETTLED, EVENTS.into()).await;
     world.until_published().await;
@@ -58,8 +55,8 @@ async fn assert_mostly_together(world: &World) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_writes_of_a_batch_share_one_query_in_order_and_without_resets() {
-    let world = handle("", |tx, n| {
+async fn the_writes_of_a_batch_share_one_query_in_order() {
+    let world = handle(|tx, n| {
         Box::pin(async move {
             tx.defer("insert into seen (n, found) values ($1, 'inserted')").bind(n).await?;
             Ok(tx.defer("update seen set found = found || ' and updated' where n = $1").bind(n).rows(1).await?)
@@ -71,12 +68,12 @@ async fn the_writes_of_a_batch_share_one_query_in_order_and_without_resets() {
     let queries =
         "select count(*) from (select from seen group by xmin::text having count(distinct query) > 1) as split";
     assert_eq!(world.count(queries).await, 0, "transactions with several queries");
-    assert_eq!(world.count("select count(*) from seen where query like '%reset%'").await, 0);
 }
 
 /// Every seventh handler reads, so it finds the writes of others held back as well as its own.
-async fn reads_see_earlier_writes() -> (i64, i64) {
-    let world = handle("", |tx, n| {
+#[tokio::test]
+async fn a_query_finds_the_writes_before_it_done() {
+    let world = handle(|tx, n| {
         Box::pin(async move {
             tx.defer("insert into seen (n) values ($1)").bind(n).await?;
             if n % 7 == 0 {
@@ -89,21 +86,8 @@ async fn reads_see_earlier_writes() -> (i64, i64) {
     .await;
     assert_eq!(world.count("select count(*) from seen").await, i64::from(EVENTS));
     assert_eq!(world.count("select count(*) from seen where found = 'true'").await, i64::from(EVENTS / 7));
-    (world.count("select count(distinct xmin::text) from seen").await, transactions(&world).await)
-}
-
-async fn transactions(world: &World) -> i64 {
-    world.count("select count(distinct xmin::text) from mesh.inbox").await
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_handler_that_takes_the_connection_finds_its_writes_done() {
-    until_no_rerun(reads_see_earlier_writes).await;
-}
-
-#[tokio::test]
-async fn a_handler_finds_its_writes_done_on_a_runtime_with_one_thread() {
-    until_no_rerun(reads_see_earlier_writes).await;
+    let transactions = world.count("select count(distinct xmin::text) from seen").await;
+    assert!(transactions <= i64::from(EVENTS) / 2, "{transactions} transactions");
 }
 
 /// Asserts that only event 70 has failed, and has left neither a row nor an event. Returns its error.
@@ -117,7 +101,7 @@ async fn the_one_failure(world: &World) -> String {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_failing_write_fails_its_own_delivery_with_its_own_error() {
-    let world = handle("", |tx, n| {
+    let world = handle(|tx, n| {
         Box::pin(async move {
             tx.defer("insert into seen (n) values ($1)").bind(n).await?;
             Ok(tx.defer("update seen set found = 1 / (n - 70) where n = $1").bind(n).await?)
@@ -128,10 +112,10 @@ async fn a_failing_write_fails_its_own_delivery_with_its_own_error() {
     assert!(error.contains("division by zero"), "{error}");
 }
 
-/// The next handler takes the connection, so the mismatch shows while that one runs.
+/// The next handler has a query, so the mismatch shows while that one runs.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_write_that_changes_another_number_of_rows_fails_its_own_delivery() {
-    let world = handle("", |tx, n| {
+    let world = handle(|tx, n| {
         Box::pin(async move {
             if n == 71 {
                 sqlx::query("select").execute(&mut *tx).await?;
@@ -147,76 +131,17 @@ async fn a_write_that_changes_another_number_of_rows_fails_its_own_delivery() {
 
 const FINDS_TENANT: &str = "insert into seen (n, found) values ($1, nullif(current_setting('app.tenant', true), ''))";
 
-const SETS_TENANT: &str = "
-    create function set_tenant() returns trigger language plpgsql as $$ begin
-        perform set_config('app.tenant', new.n::text, true);
-        return null;
-    end $$;
-    create trigger set_tenant after insert on seen for each row execute function set_tenant()";
-
-fn finds_tenant(tx: &mut Tx, n: i32) -> BoxFuture<'_, Result<(), Failure>> {
-    Box::pin(async move { Ok(tx.defer(FINDS_TENANT).bind(n).rows(1).await?) })
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_a_trigger_or_a_default_sets_ends_with_its_handler() {
-    for hook in [SETS_TENANT, "alter table seen add tenant text default set_config('app.tenant', 'mine', true)"] {
-        let world = handle(hook, finds_tenant).await;
-        assert_eq!(world.count("select count(found) from seen").await, 0, "{hook}");
-        assert_mostly_together(&world).await;
-    }
-}
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_a_deferred_statement_sets_holds_for_its_own_handler_only() {
-    let world = handle("", |tx, n| {
+    let world = handle(|tx, n| {
         Box::pin(async move {
             if n % 2 == 0 {
                 tx.defer("with a as (select set_config('app.tenant', $1::text, true)) select from a").bind(n).await?;
             }
-            finds_tenant(tx, n).await
+            Ok(tx.defer(FINDS_TENANT).bind(n).rows(1).await?)
         })
     })
     .await;
     let expected = "select count(*) from seen where found is not distinct from case when n % 2 = 0 then n::text end";
     assert_eq!(world.count(expected).await, i64::from(EVENTS));
-}
-
-/// Event 70 leaves a child without a parent, and event 71 would supply it.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn deferred_constraints_are_checked_before_the_next_handlers_writes() {
-    let tables = "create table child (n int references seen deferrable initially deferred)";
-    let world = handle(tables, |tx, n| {
-        Box::pin(async move {
-            tx.defer("insert into child values ($1)").bind(if n == 70 { 71 } else { n }).await?;
-            Ok(tx.defer("insert into seen (n) values ($1)").bind(n).await?)
-        })
-    })
-    .await;
-    assert_eq!(world.count("select count(*) from seen where n <> 70").await, i64::from(EVENTS) - 1);
-    let together = "select count(*) from seen a, seen b where (a.n, b.n) = (70, 71) and a.xmin = b.xmin";
-    assert_eq!(world.count(together).await, 0, "event 70 has relied on the write of event 71");
-}
-
-/// The connection has surveyed the schema, and is in use without a pause, when the trigger is added.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_trigger_that_a_migration_adds_under_load_is_noticed_before_the_commit() {
-    static POOL: OnceLock<PgPool> = OnceLock::new();
-    let world = World::start().await;
-    execute(world.pool(), SEEN).await;
-    let handler: Handler = |tx, n| {
-        Box::pin(async move {
-            if n == 150 {
-                // The rerun finds the trigger in place.
-                sqlx::raw_sql(SETS_TENANT).execute(POOL.get().unwrap()).await.ok();
-            }
-            finds_tenant(tx, n).await
-        })
-    };
-    POOL.set(world.pool().clone()).unwrap();
-    let running = run(&world, service().subscribe(Writes(handler))).await;
-    world.until_count("select count(*) from seen", EVENTS.into()).await;
-    running.stop().await.unwrap();
-    assert_eq!(world.count("select count(*) from pg_trigger where tgname = 'set_tenant'").await, 1);
-    assert_eq!(world.count("select count(found) from seen").await, 0);
 }

@@ -1,54 +1,55 @@
 //! Load never changes what a handler does: seeded handlers leave the same results alone and in batches.
 
 mod habits;
+mod scenarios;
 
 use std::ops::Range;
+use std::sync::Arc;
 
 use futures_util::future::join_all;
 use mesh::testing::{self, TestBed};
+use sqlx::AssertSqlSafe;
+use sqlx::postgres::PgPoolOptions;
 use testkit::TestDatabase;
 use tokio::net::TcpListener;
 use uuid::Uuid;
 
 use super::shared::{EVENTS, publish_backlog};
 use crate::probe::{Answered, opened, service};
-use crate::world::{World, count, database, execute};
-use habits::{Habit, Habitual, TABLES, TRIGGER};
-
-const QUICK: [Habit; 8] = [
-    Habit::ShowsAttempt,
-    Habit::SetsTenant,
-    Habit::CountsSecrets,
-    Habit::SetsContext,
-    Habit::Publishes,
-    Habit::CatchesItsOwnError,
-    Habit::WritesInSavepoint,
-    Habit::Wishes,
-];
-
-/// One member of each of the first batches has one of these. The last batch has none.
-const TROUBLES: [Habit; 5] =
-    [Habit::CatchesWhileLocked, Habit::WishesWhileLocked, Habit::Fails, Habit::Rejects, Habit::CatchesWhileSlow];
+use crate::world::{PATIENCE, World, count, database, execute};
+use habits::{Habit, Habitual, ON_CONNECT, TABLES};
+use scenarios::{NO_PLAIN_SCHEMA, NO_PLAIN_WORK, PLAIN, Scenario};
 
 const BATCH: u32 = 16;
 
-fn batches() -> impl Iterator<Item = Range<u32>> {
-    (0..).take(TROUBLES.len() + 1).map(|batch| batch * BATCH..(batch + 1) * BATCH)
+/// Takes every schema for plain.
+const WEAKEN_RULE: &str = "
+    create or replace function mesh.why_not_plain() returns text language sql as 'select null';
+    create or replace function mesh.confirm_plain_schema() returns void language sql as ''";
+
+fn batches(scenario: &Scenario) -> impl Iterator<Item = Range<u32>> + use<> {
+    (0..).take(scenario.troubles.len().max(1) + 1).map(|batch| batch * BATCH..(batch + 1) * BATCH)
 }
 
-fn seeded(n: u32) -> Vec<Habit> {
+fn seeded(scenario: &Scenario, n: u32) -> Vec<Habit> {
     let mut random = fastrand::Rng::with_seed(n.into());
-    let mut habits = Vec::from_iter((0..random.u8(1..5)).map(|_| random.choice(QUICK).unwrap()));
-    habits.extend(TROUBLES.get((n / BATCH) as usize).filter(|_| n % BATCH == 11));
+    let choices = [&Habit::ORDINARY[..], scenario.habits, scenario.habits].concat();
+    let mut habits = Vec::from_iter((0..random.u8(2..6)).map(|_| *random.choice(&choices).unwrap()));
+    habits.extend(scenario.troubles.get((n / BATCH) as usize).filter(|_| n % BATCH == 11));
     habits
 }
 
-async fn bed(schema: &str, habits_of: fn(u32) -> Vec<Habit>) -> (TestDatabase, TestBed) {
+async fn bed(scenario: &'static Scenario) -> (TestDatabase, TestBed) {
     let database = database().await;
-    let pool = database.pool().clone();
-    execute(&pool, format!("{TABLES} {schema}")).await;
-    let handler = Habitual { habits_of, pool: pool.clone() };
-    (database, TestBed::new(service().subscribe(handler.clone()).post("/{n}", handler), pool))
+    execute(database.pool(), format!("{TABLES} {}", scenario.schema)).await;
+    let pool = PgPoolOptions::new().max_connections(4).acquire_timeout(PATIENCE).after_connect(|connection, _| {
+        let settings = sqlx::raw_sql(AssertSqlSafe(format!("{ON_CONNECT} {}", scenario.on_connect)));
+        Box::pin(async move { settings.execute(connection).await.map(drop) })
+    });
+    let handler = Habitual { habits_of: Arc::new(|n| seeded(scenario, n)), pool: database.pool().clone() };
+    let service = service().subscribe(handler.clone()).post("/{n}", handler);
+    let bed = TestBed::new(service, pool.connect_lazy(database.url()).unwrap());
+    (database, bed)
 }
 
 /// Returns the verdict of each delivery.
@@ -87,21 +88,37 @@ enum Work {
     Requests,
 }
 
-/// Runs the seeded handlers, and returns a line for each verdict or reply, row, attempt and event.
-async fn results(work: Work, schema: &str, is_shared: bool) -> Vec<String> {
-    let (_database, mut bed) = bed(schema, seeded).await;
+#[derive(Debug, Clone, Copy, PartialEq)]
+enum Load {
+    Alone,
+    Together,
+    TogetherUnderWeakRule,
+}
+
+struct Results {
+    /// One for each verdict or reply, row, attempt and event.
+    lines: Vec<String>,
+    saved_commits: i64,
+}
+
+async fn results(work: Work, scenario: &'static Scenario, load: Load) -> Results {
+    let (_database, mut bed) = bed(scenario).await;
+    if load == Load::TogetherUnderWeakRule {
+        execute(bed.pool(), WEAKEN_RULE).await;
+    }
+    let is_shared = load != Load::Alone;
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
     tokio::spawn(axum::serve(listener, bed.router().unwrap()).into_future());
     let mut lines = Vec::new();
-    for numbers in batches() {
+    for numbers in batches(scenario) {
         lines.extend(match work {
             Work::Deliveries => deliver(&bed, numbers, is_shared).await,
             Work::Requests => request(&url, numbers, is_shared).await,
         });
     }
-    let saved_commits = count(bed.pool(), "select count(distinct n) - count(distinct tx) from seen").await;
-    assert_eq!(saved_commits > 0, is_shared, "{work:?} have saved {saved_commits} commits");
+    let saved = "select count(*) - count(distinct xmin::text) from seen where place = 0";
+    let saved_commits = count(bed.pool(), saved).await;
 
     let stored = "select (n, place, found)::text from seen
                   union all select (event_id, attempts)::text from mesh.delivery_attempt
@@ -114,17 +131,32 @@ async fn results(work: Work, schema: &str, is_shared: bool) -> Vec<String> {
         let id = (work == Work::Deliveries).then_some(metadata.id);
         lines.push(format!("{event:?} {id:?} {:?}", metadata.extensions));
     }
-    lines
+    Results { lines, saved_commits }
+}
+
+/// Returns the number of commits that batches have saved.
+async fn compare(work: Work, scenario: &'static Scenario) -> i64 {
+    let name = scenario.name;
+    let (alone, together) = tokio::join!(results(work, scenario, Load::Alone), results(work, scenario, Load::Together));
+    assert!(alone.lines.iter().any(|line| line.contains(scenario.shows)), "{name}: {:#?}", alone.lines);
+    assert_eq!(alone.saved_commits, 0, "{name}");
+    for (alone, together) in alone.lines.iter().zip(&together.lines) {
+        assert_eq!(alone, together, "{name}: alone and in a batch");
+    }
+    assert_eq!(alone.lines.len(), together.lines.len(), "{name}");
+    together.saved_commits
 }
 
 async fn assert_same_results(work: Work) {
-    for schema in ["", TRIGGER] {
-        let (alone, shared) = tokio::join!(results(work, schema, false), results(work, schema, true));
-        assert!(alone.iter().any(|line| line.contains("CatchesWhileLocked done")), "{alone:#?}");
-        for (alone, shared) in alone.iter().zip(&shared) {
-            assert_eq!(alone, shared, "alone and in a batch");
-        }
-        assert_eq!(alone.len(), shared.len());
+    for scenario in &PLAIN {
+        assert!(compare(work, scenario).await > 0, "{}: nothing has shared a transaction", scenario.name);
+    }
+    for scenario in &NO_PLAIN_SCHEMA {
+        assert_eq!(compare(work, scenario).await, 0, "{}", scenario.name);
+    }
+    // A handler shares for as long as it has been plain.
+    for scenario in &NO_PLAIN_WORK {
+        compare(work, scenario).await;
     }
 }
 
@@ -139,12 +171,12 @@ async fn requests_leave_the_same_results_alone_and_in_batches() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_batch_ends_before_its_savepoints_and_exception_blocks_exceed_64() {
-    let (_database, bed) = bed(TRIGGER, |_| vec![Habit::WritesInSavepoint, Habit::Wishes, Habit::Wishes]).await;
-    assert_eq!(deliver(&bed, 0..40, true).await, ["handled"; 40]);
-    let most = "select count(distinct xmin::text) from seen where place < 0 group by tx order by 1 desc limit 1";
-    let most = count(bed.pool(), most).await;
-    assert!(most <= 64, "a transaction had {most} subtransactions");
+async fn without_the_rule_a_batch_would_change_results() {
+    for scenario in &NO_PLAIN_SCHEMA {
+        let of = |load| results(Work::Deliveries, scenario, load);
+        let (alone, together) = tokio::join!(of(Load::Alone), of(Load::TogetherUnderWeakRule));
+        assert_ne!(alone.lines, together.lines, "{}", scenario.name);
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -162,7 +194,8 @@ async fn handlers_that_hang_hold_up_no_other_key_and_use_no_attempt_of_one() {
         160 => vec![Habit::HangsInProgram],
         _ => vec![Habit::ShowsAttempt],
     };
-    let running = world.run(service().subscribe(Habitual { habits_of, pool: world.pool().clone() })).await;
+    let running =
+        world.run(service().subscribe(Habitual { habits_of: Arc::new(habits_of), pool: world.pool().clone() })).await;
     world.until_count("select count(*) from seen", i64::from(EVENTS) - 3).await;
     let of_others = "select count(*) from seen where found <> 'ShowsAttempt 1'";
     assert_eq!(world.count(of_others).await, 0);

@@ -1,6 +1,6 @@
 //! Deliveries share a transaction: a failure rolls back only its own work, and the results are the same as without batching.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashSet;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, OnceLock};
 
@@ -10,7 +10,7 @@ use mesh::{BatchSubscriber, Failure, Handled, Policy, Received, Service, Tx};
 use testkit::wait;
 use uuid::Uuid;
 
-use crate::probe::{Act, AnswerOpened, Answered, Entry, LOCK, Opened, service};
+use crate::probe::{Act, AnswerOpened, Answered, LOCK, Opened, service};
 use crate::world::{PATIENCE, World};
 
 pub(super) const EVENTS: u32 = 200;
@@ -55,11 +55,6 @@ async fn transactions(world: &World) -> i64 {
     world.count("select count(distinct xmin::text) from mesh.inbox where subscriber like 'answer%'").await
 }
 
-/// The number of transactions in which the handlers wrote, counting each savepoint as one.
-async fn savepoints(world: &World) -> i64 {
-    world.count("select count(distinct xmin::text) from effect").await
-}
-
 /// Asserts that every event had one effect, and that its answer has the same id as without batching.
 async fn assert_settled(world: &World, subscriber: &str, keys: impl Iterator<Item = u32>) {
     world.until_published().await;
@@ -83,31 +78,14 @@ async fn assert_settled(world: &World, subscriber: &str, keys: impl Iterator<Ite
     assert_eq!(world.count("select count(distinct event_id) from effect").await, effects);
 }
 
-/// Repeats a scenario, which returns its numbers of savepoints and transactions, until it has needed no savepoint. A stall of the
-/// machine looks like a wait for a lock, and has its batch rerun with savepoints.
-pub(super) async fn until_no_rerun(scenario: impl AsyncFn() -> (i64, i64)) -> i64 {
-    let undisturbed = wait::until("a run without savepoints", PATIENCE, || async {
-        let (savepoints, transactions) = scenario().await;
-        if savepoints == transactions {
-            Ok(transactions)
-        } else {
-            Err(format!("{savepoints} in {transactions} transactions"))
-        }
-    });
-    undisturbed.await.unwrap()
-}
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_backlog_shares_transactions() {
-    let transactions = until_no_rerun(async || {
-        let world = World::start().await;
-        let running = run(&world, service().subscribe(AnswerOpened::always())).await;
-        world.until_count("select count(*) from effect", EVENTS.into()).await;
-        assert_settled(&world, "answer-opened", 1..=EVENTS).await;
-        running.stop().await.unwrap();
-        (savepoints(&world).await, transactions(&world).await)
-    })
-    .await;
+    let world = World::start().await;
+    let running = run(&world, service().subscribe(AnswerOpened::always())).await;
+    world.until_count("select count(*) from effect", EVENTS.into()).await;
+    assert_settled(&world, "answer-opened", 1..=EVENTS).await;
+    running.stop().await.unwrap();
+    let transactions = transactions(&world).await;
     assert!(transactions <= i64::from(EVENTS) / 3, "{transactions} transactions");
 }
 
@@ -131,7 +109,7 @@ async fn a_failing_handler_rolls_back_only_its_own_work() {
     running.stop().await.unwrap();
 }
 
-/// The rest of its batch runs once more, and from then on each handler has a savepoint.
+/// The handlers before it in its batch run once more, and all others go on sharing.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_rare_failure_reruns_its_batch_once() {
     let world = World::start().await;
@@ -147,8 +125,8 @@ async fn a_rare_failure_reruns_its_batch_once() {
     assert!(others.iter().all(|times| *times <= 2), "once more, and not again: {others:?}");
     let rerun = others.iter().filter(|times| **times == 2).count();
     assert!(rerun < EVENTS as usize / 3, "only one batch is rerun, not {rerun} handlers");
-    let (savepoints, transactions) = (savepoints(&world).await, transactions(&world).await);
-    assert!(savepoints > transactions, "{savepoints} where {transactions} transactions settled");
+    let transactions = transactions(&world).await;
+    assert!(transactions <= i64::from(EVENTS) / 3, "{transactions} transactions");
     running.stop().await.unwrap();
 }
 
@@ -161,34 +139,17 @@ async fn a_locked_row_ends_the_batch_which_commits_its_earlier_work() {
     // One event in the middle of the backlog needs the locked row.
     let (subscriber, hot) = single_out_one_event(|_| Act::Lock);
     let running = run(&world, service().subscribe(subscriber.clone())).await;
-    let needs_it = |(_, entry): &(usize, Entry)| Some(&entry.n) == hot.get();
-    let tries = || subscriber.entries().into_iter().enumerate().filter(needs_it).map(|(place, _)| place).collect();
-    wait::until("with savepoints, then alone", PATIENCE, || async {
-        let tries: Vec<usize> = tries();
-        if tries.len() == 3 { Ok(()) } else { Err(format!("{tries:?}")) }
-    })
-    .await
-    .unwrap();
+    let tries = || subscriber.entries().iter().filter(|entry| Some(&entry.n) == hot.get()).count();
+    wait::until("in a batch, then alone", PATIENCE, || async { if tries() == 2 { Ok(()) } else { Err(tries()) } })
+        .await
+        .unwrap();
+    // A single handler before it in its batch runs alone too, perhaps later.
+    let committed = world.count("select count(*) from effect").await;
+    assert!(committed >= i64::from(EVENTS) / 4 - 1, "only {committed} have committed while the row is locked");
     other.rollback().await.unwrap();
     world.until_count("select count(*) from effect", EVENTS.into()).await;
     assert_settled(&world, "answer-opened", 1..=EVENTS).await;
-
-    let gave_up = tries()[1];
-    let transactions: HashMap<Uuid, String> = sqlx::query_as("select event_id, xmin::text from mesh.inbox")
-        .fetch_all(world.pool())
-        .await
-        .unwrap()
-        .into_iter()
-        .collect();
-    let entries = subscriber.entries();
-    let (before, after) = entries.split_at(gave_up);
-    // If the event began its batch, the entry before it is its own first try.
-    let previous = before.iter().rfind(|entry| Some(&entry.n) != hot.get()).unwrap();
-    let batch_transaction = &transactions[&previous.event_id];
-    assert!(
-        after.iter().all(|entry| transactions[&entry.event_id] != *batch_transaction),
-        "nothing more was begun after the row"
-    );
+    assert_eq!(tries(), 2);
     running.stop().await.unwrap();
 }
 
@@ -218,20 +179,6 @@ async fn the_statement_timeout_applies_in_a_batch() {
     world.until_count("select count(*) from effect", EVENTS.into()).await;
     assert!(transactions(&world).await < EVENTS.into());
     assert_eq!(world.count("select count(*) from effect where allowed <> '1 minute'").await, 0);
-    running.stop().await.unwrap();
-}
-
-/// A rerun with savepoints would block the whole batch for as long again.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_batch_is_not_rerun_after_a_statement_timeout() {
-    let world = World::start().await;
-    let stuck = "set local statement_timeout = 500; select pg_sleep(3600)";
-    let subscriber =
-        AnswerOpened::script(move |received| if received.event.n == 100 { Act::TimeOutIn(stuck) } else { Act::Answer });
-    let running = run(&world, service().subscribe(subscriber.clone())).await;
-    world.until_count("select count(*) from effect", i64::from(EVENTS) - 1).await;
-    let first = subscriber.entries().iter().filter(|entry| entry.n == 100 && entry.attempt == 1).count();
-    assert!(first <= 2, "once in a batch and once alone, not {first} times");
     running.stop().await.unwrap();
 }
 

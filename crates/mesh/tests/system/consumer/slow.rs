@@ -3,13 +3,16 @@
 use std::time::Duration;
 
 use async_nats::jetstream::consumer::PullConsumer;
-use mesh::testing::Running;
+use futures_util::future::BoxFuture;
+use mesh::Verdict;
+use mesh::testing::{HandlerTimeout, Running, TestBed};
+use sqlx::postgres::PgPoolOptions;
 use testkit::wait;
 use uuid::Uuid;
 
 use crate::fixtures::readiness::until_trouble;
-use crate::probe::{Act, AnswerOpened, Opened, SERVICE, service};
-use crate::world::{PATIENCE, World};
+use crate::probe::{Act, AnswerOpened, Opened, SERVICE, opened, service};
+use crate::world::{PATIENCE, World, count, database};
 
 const EVENTS: u32 = 60;
 
@@ -42,6 +45,29 @@ async fn messages_waiting_for_slow_handlers_are_not_redelivered() {
     assert!(subscriber.entries().iter().all(|entry| entry.attempt == 1), "{:?}", subscriber.runs());
     assert_eq!(world.count("select count(distinct n) from effect").await, i64::from(EVENTS));
     running.stop().await.unwrap();
+}
+
+#[tokio::test]
+async fn the_wait_for_a_connection_uses_no_attempt() {
+    const TIMEOUT: Duration = Duration::from_secs(2);
+    /// Delays only the connection that a handler's transaction asks for.
+    fn late<T: Send + 'static>(output: T) -> BoxFuture<'static, sqlx::Result<T>> {
+        Box::pin(async move {
+            if HandlerTimeout::current().is_some() {
+                tokio::time::sleep(2 * TIMEOUT).await;
+            }
+            Ok(output)
+        })
+    }
+
+    let database = database().await;
+    let pool = PgPoolOptions::new().after_connect(|_, _| late(())).before_acquire(|_, _| late(true));
+    let subscriber = AnswerOpened::always().policy(|policy| policy.timeout = TIMEOUT);
+    let bed = TestBed::new(service().subscribe(subscriber), pool.connect_lazy(database.url()).unwrap());
+    let begun = std::time::Instant::now();
+    assert_eq!(bed.deliver(&opened(1, 1)).await.unwrap()[0].1, Verdict::Handled);
+    assert!(begun.elapsed() > TIMEOUT, "the delivery has not waited");
+    assert_eq!(count(database.pool(), "select count(*) from mesh.delivery_attempt").await, 0);
 }
 
 /// The server serves pull requests round-robin, instead of filling the first request completely.

@@ -79,7 +79,7 @@ async fn two_replicas_redrive_the_same_dead_letters_once_each(store: Store<'_>) 
     let mut locks = None;
     if let Store::Postgres(world) = store {
         let tx = locks.insert(world.pool().begin().await.unwrap());
-        sqlx::query("select id from mesh.dead_letter for update").execute(&mut *tx).await.unwrap();
+        sqlx::query("select id from mesh.dead_letter for update").execute(&mut **tx).await.unwrap();
     }
     for (preview, operation) in previews.iter().zip(1..) {
         operator.ask("dead.redrive", Operator::order(preview, operation)).await;

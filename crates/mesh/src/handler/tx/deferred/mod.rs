@@ -1,11 +1,11 @@
-//! Deferred writes: statements whose results a handler does not read, so that those of a whole batch share one round trip.
+//! Deferred writes: statements whose results a handler does not read, so that those of a whole batch travel together.
 //!
 //! A write is held back only in a transaction that is rerun when anything in it fails. In the rerun, and in every other
 //! transaction, it runs at once with ordinary binding. So an error always reaches the handler that caused it.
 
-mod literal;
 mod statement;
 mod unsent;
+mod value;
 
 use futures_util::future::BoxFuture;
 use sqlx::error::BoxDynError;
@@ -13,7 +13,7 @@ use sqlx::postgres::PgArguments;
 use sqlx::{Arguments, Encode, Postgres, SqlStr, Type};
 
 use super::{Interruption, Tx};
-use literal::Literal;
+use value::Value;
 
 pub(super) use unsent::Unsent;
 
@@ -44,13 +44,13 @@ pub struct Deferred<'t> {
     sql: &'static str,
     arguments: Result<PgArguments, BoxDynError>,
     /// The same values as text, as long as the write can still be held back.
-    literals: Option<Vec<Literal>>,
+    values: Option<Vec<Value>>,
     rows: Option<u64>,
 }
 
 impl Tx {
     /// Hands over a statement whose result the handler does not read. Under load the writes of all handlers in a
-    /// [shared transaction](crate::Subscriber::SHARES_TRANSACTIONS) then reach the database in one round trip.
+    /// [shared transaction](crate::Subscriber::SHARES_TRANSACTIONS) then reach the database together.
     ///
     /// The outcome is that of running the statement here. It runs in order, before the handler's next statement. If
     /// it fails in a shared transaction, that is rolled back, and the handler runs again and gets the error from this call.
@@ -59,14 +59,11 @@ impl Tx {
     /// are booleans, numbers, text, bytes, UUIDs, JSON, dates, timestamps, or arrays of those without null elements. Any other
     /// statement or value works too, and runs at once. Bind an enum as text, and cast it in the statement.
     ///
-    /// The values of a write that is held back are part of the query's text. PostgreSQL shows them wherever it shows or logs a
-    /// query: in `pg_stat_activity`, in the log of errors and slow statements, and in the report of a deadlock, whatever
-    /// `log_min_error_statement` is. Use an ordinary statement for a secret. Held writes also work through `PgBouncer` in
-    /// transaction mode.
+    /// The values are bound, so no query text shows them. Held writes also work through `PgBouncer` in transaction mode.
     ///
-    /// Read first, then defer: every ordinary statement first sends the writes that are held back. Writes are never held back in a
-    /// replay, a rehearsal, a rebuild or a recovery. In a test, `TestBed::deliver_batch` holds them back, and `TestBed::deliver` runs
-    /// them at once.
+    /// Every ordinary statement first sends the writes that are held back, so a handler that also reads gains little. Writes are never
+    /// held back in a replay, a rehearsal, a rebuild or a recovery. In a test, `TestBed::deliver_batch` holds them back, and
+    /// `TestBed::deliver` runs them at once.
     ///
     /// # Examples
     /// ```
@@ -80,8 +77,8 @@ impl Tx {
     /// }
     /// ```
     pub fn defer(&mut self, sql: &'static str) -> Deferred<'_> {
-        let literals = self.unsent.accepts_writes().then(Vec::new);
-        Deferred { tx: self, sql, arguments: Ok(PgArguments::default()), literals, rows: None }
+        let values = self.unsent.accepts_writes().then(Vec::new);
+        Deferred { tx: self, sql, arguments: Ok(PgArguments::default()), values, rows: None }
     }
 
     /// Sends the writes that are held back. Fails if one of them fails, or the transaction was interrupted earlier.
@@ -98,9 +95,9 @@ impl Tx {
 impl Deferred<'_> {
     /// Binds the next value, as [`sqlx::query::Query::bind`] does.
     pub fn bind<'v, T: Encode<'v, Postgres> + Type<Postgres>>(mut self, value: T) -> Self {
-        self.literals = self.literals.and_then(|mut literals| {
-            literals.push(Literal::of(&value)?);
-            Some(literals)
+        self.values = self.values.and_then(|mut values| {
+            values.push(Value::of(&value)?);
+            Some(values)
         });
         self.arguments = self.arguments.and_then(|mut arguments| arguments.add(value).map(|()| arguments));
         self
@@ -114,10 +111,10 @@ impl Deferred<'_> {
     }
 
     async fn run(self) -> Result<(), DeferError> {
-        let Self { tx, sql, arguments, literals, rows } = self;
+        let Self { tx, sql, arguments, values, rows } = self;
         let arguments = arguments.map_err(sqlx::Error::Encode)?;
         tx.admit(&SqlStr::from_static(sql)).await?;
-        if literals.is_some_and(|literals| tx.unsent.hold(sql, &literals, rows)) {
+        if values.is_some_and(|values| tx.unsent.hold(sql, values, rows)) {
             if tx.unsent.is_full() {
                 tx.send_deferred().await?;
             }

@@ -1,26 +1,44 @@
 //! The statements that a shared transaction holds back, as one simple query.
 //!
 //! sqlx waits for the result of each bound statement before it sends the next. So each write is prepared in SQL instead, and
-//! held back as `execute name(values)`. The server reports the number of rows for each of them.
+//! held back as `execute name(arguments)`. The server reports the number of rows for each of them.
+//!
+//! PostgreSQL logs the text of a query that fails, and shows it to other sessions. So a bound statement first stores the values in
+//! settings of the transaction, and the query only names those.
 
+use std::borrow::Borrow;
 use std::fmt::Write;
 
 use futures_util::TryStreamExt;
 use sha2::{Digest, Sha256};
 use sqlx::{AssertSqlSafe, Executor, PgConnection};
 
-use super::literal::{Literal, quoted};
 use super::statement::is_write_without_result;
+use super::value::Value;
 use crate::handler::tx::Writes;
 
-/// The length of the query at which it is sent, which limits the memory of a handler that writes in a loop.
+/// The length of the query and its values at which it is sent, which limits the memory of a handler that writes in a loop.
 const BYTES_MAX: usize = 1 << 20;
+
+/// The number of values at which the query is sent. A backend remembers the name of each one's setting for as long as it lives.
+const VALUES_MAX: usize = 512;
+
+/// One for the values, and one for the query.
+const ROUND_TRIPS: usize = 2;
+
+/// Where each handler's query sends the write of the handler before it, ordinary writes are faster.
+const FUTILE_SENDS_MAX: u32 = 4;
 
 /// The default holds back no writes.
 #[derive(Debug, Default)]
 pub(crate) struct Unsent {
     accepts_writes: bool,
+    /// How often so few writes were sent that no round trip was saved.
+    futile_sends: u32,
     query: String,
+    /// The values of the settings that the query names.
+    values: Vec<String>,
+    bytes_of_values: usize,
     /// For each statement of the query, the number of rows that it has to change, if any.
     rows: Vec<Option<u64>>,
     prepared: Vec<Prepared>,
@@ -42,32 +60,40 @@ impl Unsent {
     }
 
     pub(super) fn accepts_writes(&self) -> bool {
-        self.accepts_writes
+        self.accepts_writes && self.futile_sends < FUTILE_SENDS_MAX
     }
 
     pub(super) fn is_full(&self) -> bool {
-        self.query.len() >= BYTES_MAX
+        self.query.len() + self.bytes_of_values >= BYTES_MAX || self.values.len() >= VALUES_MAX
     }
 
     /// Appends a write. Returns false if it has to run at once.
-    pub(super) fn hold(&mut self, sql: &'static str, values: &[Literal], rows: Option<u64>) -> bool {
+    pub(super) fn hold(&mut self, sql: &'static str, values: Vec<Value>, rows: Option<u64>) -> bool {
         let types = || values.iter().map(|value| value.type_name);
         let known = self.prepared.iter().position(|it| it.sql == sql && types().eq(it.types.iter().copied()));
         let Some(index) = known.or_else(|| is_write_without_result(sql).then(|| self.prepare(sql, types().collect())))
         else {
             return false;
         };
-        let values = in_parentheses(values.iter().map(|value| value.text.as_str()));
+        let arguments = in_parentheses(&Vec::from_iter(values.into_iter().map(|value| self.argument(value))));
         // Writing to a string cannot fail.
-        let _ = write!(self.query, "execute {}{values};", self.prepared[index].name);
+        let _ = write!(self.query, "execute {}{arguments};", self.prepared[index].name);
         self.rows.push(rows);
         true
+    }
+
+    /// Keeps a value, and returns the expression that stands for it.
+    fn argument(&mut self, value: Value) -> String {
+        let Some(text) = value.text else { return "null".to_owned() };
+        self.bytes_of_values += text.len();
+        self.values.push(text);
+        format!("pg_catalog.current_setting('mesh.value_{}')::{}", self.values.len(), value.type_name)
     }
 
     /// Prepares a write in each transaction that uses it, because a pooler may give each one another backend. The name depends
     /// only on the content, so it means the same to all clients and builds that share a backend.
     fn prepare(&mut self, sql: &'static str, types: Vec<&'static str>) -> usize {
-        let definition = format!("{} as {sql}", in_parentheses(types.iter().copied()));
+        let definition = format!("{} as {sql}", in_parentheses(&types));
         let digest = Sha256::digest(&definition);
         let name = format!("mesh_{}", hex::encode(&digest[..16]));
         self.push(&format!("select mesh.prepare_once('{name}', {})", quoted(&definition)));
@@ -89,10 +115,15 @@ impl Unsent {
         if self.rows.is_empty() {
             return Ok(());
         }
-        let (query, rows) = (std::mem::take(&mut self.query), std::mem::take(&mut self.rows));
+        if !self.values.is_empty() && self.rows.len() <= ROUND_TRIPS {
+            self.futile_sends += 1;
+        }
+        let query = std::mem::take(&mut self.query);
+        let values = std::mem::take(&mut self.values);
+        let rows = std::mem::take(&mut self.rows);
+        self.bytes_of_values = 0;
         self.is_sending = true;
-        let results = connection.execute_many(sqlx::raw_sql(AssertSqlSafe(query)));
-        let changed: sqlx::Result<Vec<u64>> = results.map_ok(|result| result.rows_affected()).try_collect().await;
+        let changed = run(connection, query, &values).await;
         self.is_sending = false;
         let changed = changed?;
         let is_met = |(changed, rows): (&u64, &Option<u64>)| rows.is_none_or(|rows| rows == *changed);
@@ -103,8 +134,25 @@ impl Unsent {
     }
 }
 
-/// A list of types or values. PostgreSQL refuses empty parentheses.
-fn in_parentheses<'a>(items: impl Iterator<Item = &'a str>) -> String {
-    let items: Vec<&str> = items.collect();
+/// Returns the number of rows that each statement has changed.
+async fn run(connection: &mut PgConnection, query: String, values: &[String]) -> sqlx::Result<Vec<u64>> {
+    if !values.is_empty() {
+        let store = sqlx::query!(
+            "select from unnest($1::text[]) with ordinality as value (text, n) where set_config('mesh.value_' || n, text, true) is null",
+            values
+        );
+        store.execute(&mut *connection).await?;
+    }
+    let results = connection.execute_many(sqlx::raw_sql(AssertSqlSafe(query)));
+    results.map_ok(|result| result.rows_affected()).try_collect().await
+}
+
+/// A list of types or arguments. PostgreSQL refuses empty parentheses.
+fn in_parentheses(items: &[impl Borrow<str>]) -> String {
     if items.is_empty() { String::new() } else { format!("({})", items.join(",")) }
+}
+
+/// Quotes as an escape string, whose meaning does not depend on `standard_conforming_strings`.
+fn quoted(text: &str) -> String {
+    format!("E'{}'", text.replace('\\', r"\\").replace('\'', "''"))
 }

@@ -89,7 +89,7 @@ impl Letter {
                   and $1 = (select id from mesh.dead_letter where subscriber = $3 and partition_key = $4 and state <> 'discarded'
                             order by stream_sequence, id limit 1)
                   and not exists (select from locked, mesh.earlier_of_key($3, $4, $2, locked.stream_sequence))
-                  and not exists (select from mesh.rebuild where subscriber = $3 and state in ('resetting', 'feeding'))
+                  and not mesh.is_being_rebuilt($3)
                 returning event_id
             )
             delete from mesh.dead_letter where id = $1 and exists (select from claimed)

@@ -120,6 +120,7 @@ impl Applier {
         let SqlInbox { database, context, .. } = &self.inbox;
         let begun = match &work {
             Work::Apply(events) if events.len() > 1 => Tx::begin_shared(database, context, Writes::AtOnce).await,
+            Work::SetAside(_) => Tx::begin_upkeep(database, context, self.model.leader(), Uuid::nil()).await,
             // Work that runs alone waits for its locks.
             _ => Tx::begin_root(database, context, self.model.leader(), context.clock.draw_id()).await,
         };

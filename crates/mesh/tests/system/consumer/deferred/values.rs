@@ -125,7 +125,7 @@ async fn defer(tx: &mut Tx, n: i32) -> Result<(), Failure> {
     Ok(())
 }
 
-/// The pooler hands out its backends in turn, and they read literals under unusual settings.
+/// The pooler hands out its backends in turn, and they read text under unusual settings.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn deferred_values_equal_bound_ones_through_a_pooler() {
     let postgres = testkit::Postgres::start(PostgresOptions::new().without_fsync()).await.unwrap();
@@ -162,6 +162,6 @@ async fn deferred_values_equal_bound_ones_through_a_pooler() {
     assert_eq!(world.count(same).await, i64::from(EVENTS));
     let others = "select count(*) from (select from other group by n, mood, span having count(distinct is_deferred) = 2) as pair";
     assert_eq!(world.count(others).await, i64::from(EVENTS / 10));
-    let as_literals = world.count("select count(*) from held where query like '%execute mesh%'").await;
-    assert!(as_literals > i64::from(EVENTS) / 2, "only {as_literals} rows were held back");
+    let held_back = world.count("select count(*) from held where query like '%execute mesh%'").await;
+    assert!(held_back > i64::from(EVENTS) / 2, "only {held_back} rows were held back");
 }

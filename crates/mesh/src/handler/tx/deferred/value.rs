@@ -1,7 +1,7 @@
-//! Writes a value as an SQL literal that PostgreSQL reads as exactly the value that binding gives. No I/O.
+//! Writes a value as text that PostgreSQL reads as exactly the value that binding gives. No I/O.
 //!
 //! The input is the binary form that sqlx would send, so any Rust type works that is encoded as one of these PostgreSQL types.
-//! For every other value there is no literal, and its statement is bound as usual.
+//! For every other value there is no text, and its statement is bound as usual.
 
 use bytes::Buf;
 use sqlx::postgres::PgArgumentBuffer;
@@ -49,14 +49,15 @@ const KNOWN: [Known; 14] = [
     known!("timestamptz", 1184, 1185, timestamp),
 ];
 
-/// A value as SQL text, with the name of its type.
+/// A value in its text form, with the name of its type.
 #[derive(Debug)]
-pub(super) struct Literal {
+pub(super) struct Value {
     pub(super) type_name: &'static str,
-    pub(super) text: String,
+    /// `None` for null.
+    pub(super) text: Option<String>,
 }
 
-impl Literal {
+impl Value {
     pub(super) fn of<'v, T: Encode<'v, Postgres> + Type<Postgres>>(value: &T) -> Option<Self> {
         let oid = value.produces().unwrap_or_else(T::type_info).oid()?.0;
         let known = KNOWN.iter().find(|known| known.oids.contains(&oid))?;
@@ -67,20 +68,15 @@ impl Literal {
 
     fn from_bytes(known: &Known, is_array: bool, bytes: Option<&[u8]>) -> Option<Self> {
         let text = match bytes {
-            None => "null".to_owned(),
-            Some(bytes) if is_array => quoted(&array(bytes, known)?),
-            Some(bytes) => quoted(&(known.to_text)(bytes)?),
+            None => None,
+            Some(bytes) if is_array => Some(array(bytes, known)?),
+            Some(bytes) => Some((known.to_text)(bytes)?),
         };
         Some(Self { type_name: known.names[usize::from(is_array)], text })
     }
 }
 
-/// Quotes as an escape string, whose meaning does not depend on `standard_conforming_strings`.
-pub(super) fn quoted(text: &str) -> String {
-    format!("E'{}'", text.replace('\\', r"\\").replace('\'', "''"))
-}
-
-/// A zero byte would end the query.
+/// PostgreSQL refuses a zero byte.
 fn text(bytes: &[u8]) -> Option<String> {
     str::from_utf8(bytes).ok().filter(|text| !text.contains('\0')).map(str::to_owned)
 }
@@ -152,14 +148,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_value_without_an_exact_literal_has_none() {
-        assert_eq!(Literal::of(&r"it's a \").unwrap().text, r"E'it''s a \\'");
-        assert!(Literal::of(&"a\0b").is_none());
-        assert!(Literal::of(&f64::NAN).is_none());
-        assert!(Literal::of(&vec![1.0, f32::NAN]).is_none());
-        assert!(Literal::of(&vec![Some(1), None]).is_none());
-        assert!(Literal::of(&time::macros::date!(-0044 - 03 - 15)).is_none());
-        assert!(Literal::of(&std::time::Duration::from_secs(1)).is_none());
+    fn a_value_without_an_exact_text_has_none() {
+        assert_eq!(Value::of(&vec![r"it's a \"]).unwrap().text.unwrap(), r#"{"it's a \\"}"#);
+        assert!(Value::of(&"a\0b").is_none());
+        assert!(Value::of(&f64::NAN).is_none());
+        assert!(Value::of(&vec![1.0, f32::NAN]).is_none());
+        assert!(Value::of(&vec![Some(1), None]).is_none());
+        assert!(Value::of(&time::macros::date!(-0044 - 03 - 15)).is_none());
+        assert!(Value::of(&std::time::Duration::from_secs(1)).is_none());
     }
 
     proptest! {
@@ -167,11 +163,10 @@ mod tests {
 
         /// An application's own `Encode` may write anything.
         #[test]
-        fn no_bytes_end_a_literal_early(bytes in prop::collection::vec(prop::sample::select(&b"\0\x01'\\\"a"[..]), 0..24)) {
+        fn any_bytes_give_valid_text_or_none(bytes in prop::collection::vec(prop::sample::select(&b"\0\x01'\\\"a"[..]), 0..24)) {
             for (known, is_array) in KNOWN.iter().flat_map(|known| [(known, false), (known, true)]) {
-                let Some(Literal { text, .. }) = Literal::from_bytes(known, is_array, Some(&bytes)) else { continue };
-                let inside = text[2..text.len() - 1].replace(r"\\", "").replace("''", "");
-                prop_assert!(!inside.contains(['\'', '\\', '\0']), "{text}");
+                let text = Value::from_bytes(known, is_array, Some(&bytes)).and_then(|value| value.text);
+                prop_assert!(text.is_none_or(|text| !text.contains('\0')));
             }
         }
     }
