@@ -178,7 +178,7 @@ def test_the_wait_for_a_connection_is_not_the_handlers_time_and_has_a_limit(star
         with ThreadPoolExecutor(2) as threads, psycopg.connect(program.bed.url) as holder:
             holder.execute("select pg_advisory_xact_lock(1)")
             threads.submit(program.deliver, "blocker")
-            until(program.is_waiting)
+            until(lambda: program.is_waiting() and program.health().status == 204)
             found = [program.health().headers["mesh-pool"], program.deliver("in vain", timeout_ms=2000)]
             waiting = threads.submit(program.deliver, "in time", timeout_ms=2000)
             time.sleep(2.5)

@@ -233,7 +233,8 @@ def test_the_effects_of_a_savepoint_are_dropped_with_its_rows(shop: Shop) -> Non
     shop.act = schedule
     assert shop.deliver("pen").status == 200
     shop.act = use_savepoints
-    assert shop.deliver("pen", "ink").status == 200
+    assert "savepoint" in shop.deliver("pen", "ink").json["runs_alone"]
+    assert [shop.deliver(name).status for name in ("pen", "ink")] == [200, 200]
     shop.bed._wait(run(as_the_application(), is_async=shop.mesh.database.is_async))
     places = ("before", "released", "after")
     assert shop.published() == [f"{name}-{place}" for name in ("pen", "ink", "own") for place in places]

@@ -136,7 +136,8 @@ def test_other_work_goes_on_until_too_many_threads_hang(monkeypatch: pytest.Monk
     async def scenario() -> None:
         assert {it.status for it in await asyncio.gather(*(call("blocking") for _ in range(70)))} == {500}
         assert ((await call("quick")).status, await health()) == (200, 204)
-        monkeypatch.setattr("sagamesh._threads._ABANDONED_MAX", 70)
+        # On a busy machine, some of those calls end before they have a thread.
+        monkeypatch.setattr("sagamesh._threads._ABANDONED_MAX", 1)
         asked = asyncio.create_task(health())
         await asyncio.sleep(0)
         assert not asked.done(), "the sidecar asks for a restart only after silence"

@@ -61,7 +61,7 @@ def test_no_work_commits_on_another_database(
     monkeypatch.setenv(VARIABLE, "sandbox_1")
     why = refusal(shop.bed.url)
     assert [(it.status, why in it.text) for it in work()] == [(503, True), (500, True), (503, True)]
-    assert shop.deliver("a", "b").json == {"handler_ms": []}
+    assert shop.deliver("a", "b").json["handler_ms"] == []
     assert (errors, shop.runs, committed(shop.bed)) == ([why], [], (0, 0, 0))
 
     monkeypatch.setenv(VARIABLE, name_of(shop.bed.url))

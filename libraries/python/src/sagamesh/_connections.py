@@ -41,16 +41,6 @@ def text_of(query: Any) -> str:
 
 
 @contextmanager
-def following(db: Any, savepoints: Savepoints) -> Iterator[None]:
-    followers = prepare(db)
-    followers.append(savepoints)
-    try:
-        yield
-    finally:
-        followers.remove(savepoints)
-
-
-@contextmanager
 def screening(db: Any, screen: Screen) -> Iterator[None]:
     """Shows the statements of ordinary cursors to `screen`, and refuses any other use of the connection."""
     prepare(db)
@@ -175,10 +165,10 @@ def _reporting(base: Any) -> Any:
 
 def _pgconn(db: Any) -> Any:
     """libpq's connection. Only the caller's module shows whether an application takes it, to go around the driver."""
-    state = vars(db)
+    state = db.__dict__
     if _SCREEN in state:
-        caller = sys._getframe(1).f_globals.get("__name__", "")
-        if caller.partition(".")[0] not in ("psycopg", "sagamesh"):
+        module = sys._getframe(1).f_globals.get("__name__", "")
+        if not module.startswith(("psycopg.", "sagamesh.")):
             state[_SCREEN].refuse("it takes the connection of libpq")
     try:
         return state["pgconn"]

@@ -11,7 +11,7 @@ import threading
 import time
 from collections.abc import Awaitable, Callable, Iterator
 from concurrent.futures import Future
-from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
+from contextlib import AbstractContextManager, contextmanager, nullcontext
 from contextvars import ContextVar
 from importlib import import_module
 from typing import Any
@@ -61,7 +61,8 @@ class Guests:
 
     async def keep(self, *, is_async: bool) -> None:
         """Call it after the handler has returned. It raises unless all that the guests have written can commit."""
-        await self._wait_for_background(is_async=is_async)
+        if self.present:
+            await self._wait_for_background(is_async=is_async)
         self._check()
         if self.end_sessions:
             await self.end_sessions(self, True)
@@ -177,7 +178,7 @@ def _apart(guests: Guests | None) -> AbstractContextManager[None]:
 
 
 def current_caller() -> Caller:
-    with suppress(RuntimeError):
-        if task := asyncio.current_task():
-            return task
-    return threading.current_thread()
+    try:
+        return asyncio.current_task() or threading.current_thread()
+    except RuntimeError:
+        return threading.current_thread()

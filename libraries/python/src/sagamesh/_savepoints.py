@@ -3,7 +3,7 @@
 from itertools import groupby, takewhile
 from typing import Any
 
-from ._sql import tokens
+from ._sql import cached_by_text, tokens
 
 Command = tuple[str, str]
 """`savepoint`, `release` or `rollback`, and the savepoint's name."""
@@ -53,6 +53,7 @@ def only_command(text: str) -> Command | None:
     return _command(words) if " ".join(words[:-1]) in _BEFORE_NAME else None
 
 
+@cached_by_text
 def _split(text: str) -> tuple[list[Command], list[Command]]:
     """The commands before the first other statement, if there is one, and the rest."""
     lower = text.lower()

@@ -29,7 +29,8 @@ class Screen:
 
     def admits(self, text: str) -> bool:
         """Whether to send `text`, which is false for the command of a savepoint. Raises if it is not plain."""
-        text = _TRACE_COMMENT.sub("", text)
+        if "*/" in text:
+            text = _TRACE_COMMENT.sub("", text)
         why = _why_not_plain(text)
         if why is None:
             self._check()

@@ -53,13 +53,20 @@ async def handling(
         if isinstance(emitter, Handler):
             lease = Lease(emitter.name, database, db)
             async with database._lend(db, lease) as tx.db:
-                lease.lent, token = tx.db, current_lease.set(lease)
+                lease.lent = tx.db
+                guests = Guests(lease)
+                lease_token = current_lease.set(lease)
+                guests_token = current_guests.set(guests)
                 try:
-                    async with _hosting(database, lease):
-                        yield tx
+                    yield tx
+                    await guests.keep(is_async=database.is_async)
+                except BaseException:
+                    await guests.discard()
+                    raise
                 finally:
                     tx._has_ended = lease.has_ended = True
-                    current_lease.reset(token)
+                    current_guests.reset(guests_token)
+                    current_lease.reset(lease_token)
         else:
             try:
                 yield tx
@@ -67,21 +74,6 @@ async def handling(
                 tx._has_ended = True
     if continues_flow and tx._flow is not None:
         await call(database, db, "continue_flow", tx._flow)
-
-
-@asynccontextmanager
-async def _hosting(database: Database[Db], lease: Lease) -> AsyncIterator[None]:
-    """The block in which the application's own pool or engine joins the handler's transaction."""
-    guests = Guests(lease)
-    token = current_guests.set(guests)
-    try:
-        yield
-        await guests.keep(is_async=database.is_async)
-    except BaseException:
-        await guests.discard()
-        raise
-    finally:
-        current_guests.reset(token)
 
 
 def handlers_db(database: Database[Db]) -> Db | None:

@@ -1,7 +1,7 @@
 """The adapters for psycopg 3, whose `tx.db` is a connection."""
 
 from collections.abc import AsyncIterator, Callable
-from contextlib import AbstractAsyncContextManager, AbstractContextManager, asynccontextmanager, nullcontext
+from contextlib import AbstractAsyncContextManager, AbstractContextManager, asynccontextmanager
 from functools import partial
 from typing import Any, TypeAlias
 
@@ -116,8 +116,12 @@ class _OnPool(Adapter[Db]):
 
     @asynccontextmanager
     async def _follow(self, db: Db, savepoints: Savepoints) -> AsyncIterator[None]:
-        with _connections.following(db, savepoints) if _is_connection(db) else nullcontext():
+        followers = _connections.prepare(db) if _is_connection(db) else []
+        followers.append(savepoints)
+        try:
             yield
+        finally:
+            followers.remove(savepoints)
 
     def _refuse_hooks(self) -> None:
         super()._refuse_hooks()
@@ -178,7 +182,7 @@ class AsyncPsycopg(_OnPool[AsyncConnection[Any]]):
 
 def _is_connection(db: object) -> bool:
     """A subclass of an adapter may give its handlers something else."""
-    return isinstance(db, Connection | AsyncConnection)
+    return isinstance(db, (Connection, AsyncConnection))
 
 
 def _cursor(db: Any) -> Any:
