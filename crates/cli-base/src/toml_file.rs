@@ -41,6 +41,10 @@ pub fn parse<F: DeserializeOwned, T>(
 
 /// Rewrites a message of serde in the words of TOML.
 fn explained(message: &str) -> String {
+    // The parser has no words for a control character, such as the zeros of UTF-16 without a byte order mark.
+    if message.is_empty() {
+        return "it is not TOML: look for an invisible character, and save the file as UTF-8".to_owned();
+    }
     names::unknown_key(message)
         .unwrap_or_else(|| message.trim_end().replace("missing field", "missing key").replace('\n', ": "))
 }

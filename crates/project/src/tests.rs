@@ -93,6 +93,8 @@ fn only_a_listed_service_can_be_left_out() {
 fn a_wrong_encoding_is_reported() {
     let latin_1 = load(b"[project]\n# Z\xfcrich\n").1.unwrap_err().to_string();
     assert!(latin_1.ends_with("mesh.toml:2: the text is not UTF-8: save the file as UTF-8"), "{latin_1}");
+    let unmarked = load(b"#\0\n\0").1.unwrap_err().to_string();
+    assert!(unmarked.ends_with("save the file as UTF-8"), "{unmarked}");
 }
 
 #[test]
