@@ -38,10 +38,17 @@ export function currentTransaction(service: string): Open<unknown> | undefined {
   return current?.service === service ? (current.open as Open<unknown> | undefined) : undefined;
 }
 
-async function enter<Result>(current: Running, work: () => Result | Promise<Result>): Promise<Result> {
+/** `own` are the guests that end with `work`. */
+async function enter<Result>(current: Running, work: () => Result | Promise<Result>, own?: Guests): Promise<Result> {
   try {
-    // An ORM sends its statement only when it is awaited.
-    return await running.run(current, async () => await work());
+    // An ORM sends its statement only when it is resolved, which has to happen in this context too.
+    const result = await running.run(current, () => Promise.resolve(work()));
+    while (own?.isAwaited) await own.returned();
+    own?.endWithSuccess();
+    return result;
+  } catch (error) {
+    own?.endWithFailure();
+    throw error;
   } finally {
     current.open = undefined;
   }
@@ -58,14 +65,11 @@ export function runHook<Db, Result>(
 ): Promise<Result> {
   const run = (db: Db, guests?: Guests) => {
     const open: Open<Db> = { database, db };
-    return enter({ service, open, guests }, () => hook(db));
+    return enter({ service, open, guests }, () => hook(db), guests);
   };
   const session = sessionOf(db);
   if (!session) return run(db);
-  return session.lend((lent, client) => {
-    const guests = new Guests(session as Session<unknown>, client);
-    return guests.host(() => run(lent, guests));
-  });
+  return session.lend((lent, client) => run(lent, new Guests(session as Session<unknown>, client)));
 }
 
 /** Runs a handler with its `tx`, and returns its result and the effects for `mesh.apply`. */

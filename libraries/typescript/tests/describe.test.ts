@@ -47,6 +47,7 @@ await test("the description has every part, with full types and no empty keys", 
   const step = {
     name: "order-on-paid",
     event: "bank.paid.v1",
+    batch: 256,
     older_majors: [],
     reads: first,
     publishes: [],

@@ -34,7 +34,8 @@ await test("a delivery is a claim, the handler and an apply if it is new, and a 
     ["c", "t3"],
   ].map(([id, delivery]) => posted("desk.asked.v1", { id }, { delivery, ctxtenant: `${id}-inc` }));
   // The application has written this adapter, so a list has to come again one by one.
-  assert.deepEqual((await send(mesh, PATH, events)).body, { handler_ms: [] });
+  const refusal = { handler_ms: [], runs_alone: "the library does not begin the adapter's transactions itself" };
+  assert.deepEqual((await send(mesh, PATH, events)).body, refusal);
   for (const event of events) assert.equal((await send(mesh, PATH, event)).status, 200);
   const older = [{ type: "shop.weighed.v1", revision: 3, data: { id: "c", kilos: 2 } }];
   const scheduled = {

@@ -33,14 +33,11 @@ stopClock();
 const server = await startServer();
 const direct = new pg.Pool({ connectionString: server.url });
 const schema = join(server.folder, "schema.sql");
-writeFileSync(
-  schema,
-  "create table if not exists note (id text, xid text default pg_current_xact_id(), sent text default current_query())",
-);
+writeFileSync(schema, "create table if not exists note (id text, sent text default current_query())");
 
-const ids = (count: number) => Array.from({ length: count }, () => randomUUID());
+const ids = (count: number) => Array.from({ length: count }, () => `${count === 1 ? "lone" : "shared"}-${randomUUID()}`);
 
-/** A service whose parts each write a row and publish an event, and undo another of both in a savepoint. */
+/** A service whose parts each write a row and publish an event. A lone one undoes another of both in a savepoint. */
 function declare({ database, statement, savepoint }: Orm<unknown>) {
   const logged: unknown[] = [];
   const mesh = service("shop", { db: database, schema, batch: 8, log: (...line) => logged.push(line) });
@@ -49,6 +46,7 @@ function declare({ database, statement, savepoint }: Orm<unknown>) {
       await statement(db, `insert into note values ('${id}')`);
       tx.publish(Done, { id });
     };
+    if (id.startsWith("shared")) return void (await savepoint(tx.db, both));
     await both(tx.db);
     await assert.rejects(
       savepoint(tx.db, (db) => both(db).then(() => Promise.reject(new Error("undone")))),
@@ -63,7 +61,7 @@ function declare({ database, statement, savepoint }: Orm<unknown>) {
 
 /** Checks that each id has one row and one event. Gives the number of their transactions, and one statement. */
 async function committed(all: string[]): Promise<{ transactions: number; sent: string }> {
-  const text = `select count(*)::int as rows, count(distinct xid)::int as transactions, min(sent) as sent,
+  const text = `select count(*)::int as rows, count(distinct xmin::text)::int as transactions, min(sent) as sent,
                        (select count(*)::int from mesh.outbox where partition_key = any ($1)) as events
                 from note where id = any ($1)`;
   const [{ rows, events, ...rest }] = (await direct.query(text, [all])).rows;
@@ -89,11 +87,12 @@ for (const [title, settings] of Object.entries(SETTINGS)) {
         assert.deepEqual([transactions, sent.includes("traceparent")], [1, title !== "its defaults"]);
       }
 
-      const [first = "", own = "", ...burst] = ids(5);
+      const [first = "", ...burst] = ids(4);
       await send(mesh, "POST /work", { id: first });
       await Promise.all(burst.map((id) => send(mesh, "POST /work", { id })));
       assert.equal((await committed([first, ...burst])).transactions, 3);
 
+      const [own = ""] = ids(1);
       await orm.own((db) => publisher.within(db, (tx) => handle(tx, { id: own })));
       await committed([own]);
       assert.deepEqual(logged, []);

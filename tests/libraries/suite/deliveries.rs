@@ -177,8 +177,9 @@ pub(crate) async fn a_schema_that_is_not_plain_ends_batches(probe: &Probe, repli
     assert!(listed.contains("leave_state"), "{listed}");
 
     publish_twelve(probe, "batch-stateful@conflict", "ok").await;
+    // It has counted as settled while it was parked.
+    probe.until_stored("batch-stateful@conflict-6", "work | batch_requested work_done").await;
     assert!(!has_come_in_list(replica, "batch-stateful@conflict"));
-    probe.assert_stored("batch-stateful@conflict-6", "work | batch_requested work_done").await;
     let found = "select string_agg(distinct note, ', ') from probe_row where key like 'batch-stateful%'";
     assert_eq!(probe.value(found).await, "found", "a handler has seen the session of another");
 }

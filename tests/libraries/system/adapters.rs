@@ -40,9 +40,9 @@ async fn survives_every_outage(adapter: Adapter) {
     let (probe, replica) = suite::outages::started_without_a_database(adapter).await;
     deliveries::a_bad_delivery_does_not_fail_its_batch(&probe, &replica).await;
     bursts::a_handler_without_a_batch_has_its_own_transaction(&probe, &replica, "opted-out").await;
-    suite::deliveries::slow_keys_leave_connections_and_doctor_names_them(&probe, &replica).await;
     deliveries::a_schema_that_is_not_plain_ends_batches(&probe, &replica).await;
     deliveries::prepare(&probe).await;
+    deliveries::slow_keys_leave_connections_and_doctor_names_them(&probe, &replica).await;
     suite::outages::short_ones_use_no_attempt(&probe, &replica).await;
     outages::a_standby_is_waited_for(&probe, &replica).await;
     outages::long_ones_fail_no_attempt(&probe, &replica).await;

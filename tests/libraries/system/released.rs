@@ -55,6 +55,8 @@ async fn the_contracts_and_consumers_of_earlier_libraries_are_still_read() {
         let project = empty_project().await;
         succeeds(&project, &project.root, &format!("tar -xzf '{}'", archive.display())).await;
         for language in ["python", "typescript"] {
+            // The `sync` of some releases left schemas unlocked.
+            project.expect(0, &format!("contracts schemas --lock --dir {language}/contracts")).await;
             project.expect(0, &format!("contracts check --dir {language}/contracts")).await;
             let mut declaration = Declaration::load(&checkout("nats")).unwrap();
             declaration.add(&project.root.join(language).join("nats")).unwrap();

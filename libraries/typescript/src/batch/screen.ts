@@ -12,12 +12,15 @@ import { whyNotPlain } from "./plain.ts";
 export class Screen implements Screening {
   /** It is kept, because the handler may catch it. */
   refusal: Unshareable | undefined;
+  /** The handlers of a batch mostly send the same texts. */
+  readonly #plain = new Set<string>();
   #savepoints: string[] = [];
   #hasRolledBack = false;
 
   admits(text: string): boolean {
-    const why = whyNotPlain(text);
+    const why = this.#plain.has(text) ? undefined : whyNotPlain(text);
     if (why === undefined) {
+      this.#plain.add(text);
       this.#check();
       return true;
     }

@@ -43,18 +43,25 @@ export class Guests implements Hosting {
     this.#lent = lent;
   }
 
-  /** Runs the handler. Work that has begun in its transaction must end in it, or only a part of it would commit. */
-  async host<Result>(handle: () => Promise<Result>): Promise<Result> {
-    try {
-      const result = await handle();
-      while (this.#present > 0 && !this.#failure) await this.#awaitReturns();
-      if (this.#failure) throw this.#failure;
-      this.#joinsUntil = -Infinity;
-      return result;
-    } catch (error) {
-      this.#joinsUntil = performance.now() + REFUSED_FOR_MS;
-      throw error;
-    }
+  /** Work that has begun in the handler's transaction must end in it, or only a part of it would commit. */
+  get isAwaited(): boolean {
+    return this.#present > 0 && !this.#failure;
+  }
+
+  /** Waits until no guest is present. */
+  async returned(): Promise<void> {
+    const empty = new Promise<true>((resolve) => (this.#onEmpty = () => resolve(true)));
+    if (!(await within(RETURNED_WITHIN_MS, empty))) this.fail("a connection of it was not released");
+  }
+
+  /** Throws if a guest has failed the handler. */
+  endWithSuccess(): void {
+    if (this.#failure) throw this.#failure;
+    this.#joinsUntil = -Infinity;
+  }
+
+  endWithFailure(): void {
+    this.#joinsUntil = performance.now() + REFUSED_FOR_MS;
   }
 
   admit(): Client | undefined {
@@ -71,11 +78,6 @@ export class Guests implements Hosting {
     const error = new Error(`the handler's pool or client shares its transaction, and ${deed}: ${REMEDY}`);
     this.#failure ??= error;
     return error;
-  }
-
-  async #awaitReturns(): Promise<void> {
-    const empty = new Promise<true>((resolve) => (this.#onEmpty = () => resolve(true)));
-    if (!(await within(RETURNED_WITHIN_MS, empty))) throw this.fail("a connection of it was not released");
   }
 }
 
