@@ -35,7 +35,13 @@ const direct = new pg.Pool({ connectionString: server.url });
 const schema = join(server.folder, "schema.sql");
 writeFileSync(schema, "create table if not exists note (id text, sent text default current_query())");
 
-const ids = (count: number) => Array.from({ length: count }, () => `${count === 1 ? "lone" : "shared"}-${randomUUID()}`);
+const lone = new Set<string>();
+
+function ids(count: number): string[] {
+  const all = Array.from({ length: count }, () => randomUUID());
+  if (count === 1) lone.add(all[0] as string);
+  return all;
+}
 
 /** A service whose parts each write a row and publish an event. A lone one undoes another of both in a savepoint. */
 function declare({ database, statement, savepoint }: Orm<unknown>) {
@@ -46,7 +52,7 @@ function declare({ database, statement, savepoint }: Orm<unknown>) {
       await statement(db, `insert into note values ('${id}')`);
       tx.publish(Done, { id });
     };
-    if (id.startsWith("shared")) return void (await savepoint(tx.db, both));
+    if (!lone.has(id)) return void (await savepoint(tx.db, both));
     await both(tx.db);
     await assert.rejects(
       savepoint(tx.db, (db) => both(db).then(() => Promise.reject(new Error("undone")))),
