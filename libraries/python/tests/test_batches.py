@@ -276,6 +276,28 @@ def test_a_handler_that_is_not_plain_is_stopped_before_its_statement_and_stays_a
     assert (shop.deliver("f", "g").json, shop.deliver("f").status, shop.runs) == (refused, 200, list("abcdf"))
 
 
+def test_a_failure_ends_only_its_own_batch(shop: Shop) -> None:
+    async def add(tx: Any, name: str) -> None:
+        if not hasattr(tx.db, "flush"):
+            return await insert(tx, name)
+        tx.db.add(Item(name=name))
+        await invoke(tx.db.flush)
+
+    async def add_in_savepoint(tx: Any, name: str) -> None:
+        async with savepoint(tx.db):
+            await add(tx, name)
+
+    async def roll_back_first(tx: Any, name: str) -> None:
+        await invoke((await driver_of(tx.db)).rollback)
+        await add(tx, name)
+
+    shop.bed.sql("insert into item values ('taken')")
+    for shop.act in (add, add_in_savepoint, roll_back_first):
+        assert shop.deliver("a", "b" if shop.act is roll_back_first else "taken").json == {"handler_ms": []}
+    shop.act = add
+    assert (len(shop.deliver("a", "b").json["handler_ms"]), committed(shop.bed)) == (2, (2, 3, 2))
+
+
 async def driver_of(db: Any) -> Any:
     if hasattr(db, "get_bind"):
         connection = await invoke(db.connection)

@@ -22,8 +22,9 @@ _FOLLOWERS = "_sagamesh_savepoints"
 _SCREEN = "_sagamesh_screen"
 # It has an entry for each block of `transaction()` that is open.
 _BLOCKS = "_sagamesh_blocks"
-# The generators of this class only pass on the statements of cursors.
-_OF_PIPELINES = "BasePipeline."
+# A pipeline's generators only pass on the statements of cursors. SQLAlchemy rolls back when a flush fails, which ends
+# this batch, and says nothing against later ones.
+_HARMLESS_GENERATORS = ("BasePipeline.", "BaseConnection._rollback_gen")
 
 _is_admitted: ContextVar[bool] = ContextVar("is_admitted", default=False)
 """Whether this task or thread is sending a statement that a screen has admitted."""
@@ -154,13 +155,17 @@ def _reporting(base: Any) -> Any:
 
     def wait(db: Any, generator: Any, *arguments: Any, **named: Any) -> Any:
         screen = vars(db).get(_SCREEN)
-        if screen and not _is_admitted.get() and not getattr(generator, "__qualname__", "").startswith(_OF_PIPELINES):
-            screen.refuse("it uses COPY, a stream, or a cursor that is on the server or of its own")
+        if screen and not (_is_admitted.get() or _is_harmless(generator)):
+            screen.refuse("it commits, or uses COPY, a stream, or a cursor that is on the server or of its own")
         return base.wait(db, generator, *arguments, **named)
 
     members = {"cursor": cursor, "wait": wait, "pgconn": property(_pgconn)}
     members["transaction"] = transaction_async if issubclass(base, AsyncConnection) else transaction
     return type(base.__name__, (base,), {**members, "__slots__": (), "__module__": base.__module__})
+
+
+def _is_harmless(generator: object) -> bool:
+    return getattr(generator, "__qualname__", "").startswith(_HARMLESS_GENERATORS)
 
 
 def _pgconn(db: Any) -> Any:
