@@ -130,6 +130,16 @@ pub(crate) struct Outbox {
     pub(crate) due_in: Vec<Duration>,
 }
 
+/// Where a step was stopped while commits were refused.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Refused {
+    /// It had no transaction that claims or publishes.
+    Nothing,
+    Commit,
+    /// Its library has added a stand-in for the user of its request, and its own code has not run.
+    AfterStandIn,
+}
+
 /// The superuser's connection to a service's database.
 pub(crate) struct Database {
     pub(crate) connection: PgConnection,
@@ -206,10 +216,15 @@ impl Database {
         sqlx::query("select setval('mesh.refusal', 1)").execute(&mut self.connection).await.map(drop)
     }
 
-    /// Returns whether a step was refused meanwhile.
-    pub(crate) async fn allow_commits(&mut self) -> sqlx::Result<bool> {
-        let allow = "select last_value = 2, setval('mesh.refusal', 0) from mesh.refusal";
-        sqlx::query_scalar(allow).fetch_one(&mut self.connection).await
+    /// Returns what was refused meanwhile.
+    pub(crate) async fn allow_commits(&mut self) -> sqlx::Result<Refused> {
+        let allow = "select last_value, setval('mesh.refusal', 0) from mesh.refusal";
+        let state: i64 = sqlx::query_scalar(allow).fetch_one(&mut self.connection).await?;
+        Ok(match state {
+            2 => Refused::Commit,
+            3 => Refused::AfterStandIn,
+            _ => Refused::Nothing,
+        })
     }
 
     /// Removes all traces of earlier flows.

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use sandbox::rows::{Rows, Unstable};
 
-use crate::database::{Database, Snapshot};
+use crate::database::{Database, Refused, Snapshot};
 use crate::rows::Table;
 use crate::runner::{Runner, Task};
 use crate::settings::FILE;
@@ -37,10 +37,18 @@ pub(crate) async fn check(
     if tables.is_empty() {
         return Ok(Rollback::NotNeeded);
     }
-    let Some(left) = runner.roll_back(from, task).await? else { return Ok(Rollback::NotNeeded) };
+    let mut before = from.clone();
+    let (mut refused, mut after) = runner.roll_back(&before, task).await?;
+    if refused == Refused::AfterStandIn {
+        before = after;
+        (refused, after) = runner.roll_back(&before, task).await?;
+    }
+    if refused != Refused::Commit {
+        return Ok(Rollback::NotNeeded);
+    }
     let database = runner.database(&task.service)?;
     for table in tables {
-        if differs(database, &table, from, &left).await? {
+        if differs(database, &table, &before, &after).await? {
             let name = table.name;
             return Ok(Rollback::Left(format!(
                 "{ROLLBACK} {name} changed, so each failed attempt would keep that write; make it in the step's own \

@@ -11,7 +11,7 @@ use sandbox::servers::Servers;
 use sandbox::stepped::SteppedMesh;
 use serde_json::{Value, json};
 
-use crate::database::{Database, Outbox, Snapshot};
+use crate::database::{Database, Outbox, Refused, Snapshot};
 use crate::events::name_of;
 use crate::progress::Status;
 
@@ -195,13 +195,13 @@ impl Runner {
         Ok(published.or(ran.changed.first().map(|table| format!("{DUPLICATE} changes the table {table}"))))
     }
 
-    /// Makes an attempt whose commit fails, and returns the database after it. None if it had no transaction that claims or
-    /// publishes. It is no part of the search, so it does not count against `--budget`.
-    pub(crate) async fn roll_back(&mut self, from: &Snapshot, task: &Task) -> anyhow::Result<Option<Snapshot>> {
+    /// Makes an attempt whose commit fails, and returns the database after it. It is no part of the search, so it does not
+    /// count against `--budget`.
+    pub(crate) async fn roll_back(&mut self, from: &Snapshot, task: &Task) -> anyhow::Result<(Refused, Snapshot)> {
         self.database(&task.service)?.refuse_commits().await?;
         let (_, ran) = self.send_uncounted(from, task, false).await?;
-        let was_refused = self.database(&task.service)?.allow_commits().await?;
-        Ok(was_refused.then_some(ran.snapshot))
+        let refused = self.database(&task.service)?.allow_commits().await?;
+        Ok((refused, ran.snapshot))
     }
 
     async fn send(&mut self, from: &Snapshot, task: &Task, again: bool) -> anyhow::Result<(Reply, Ran)> {

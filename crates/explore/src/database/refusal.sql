@@ -1,6 +1,7 @@
 -- Lets `explore` refuse the commit of a step. A step's transaction is the one that claims a delivery or publishes an event.
 
--- It is 0 while steps may commit, 1 once they may not, and 2 once one was refused. A sequence, because a rollback does not undo it.
+-- It is 0 while steps may commit, 1 once they may not, 2 once one was refused, and 3 once a request was stopped after its stand-in.
+-- A sequence, because a rollback does not undo it.
 create sequence mesh.refusal minvalue 0;
 grant all on sequence mesh.refusal to public;
 
@@ -17,6 +18,16 @@ begin
         execute 'declare mesh_refuses_step cursor with hold for select mesh.refuse_step()';
     end if;
     return new;
+end $$;
+
+-- The Python library calls this once it has committed a stand-in for the user of a recorded request. Those rows are not the view's,
+-- so the request ends here, and is rolled back from the rows that include them.
+create function mesh.report_stand_in() returns void language plpgsql as $$
+begin
+    if pg_sequence_last_value('mesh.refusal') > 0 then
+        perform setval('mesh.refusal', 3);
+        perform mesh.refuse_step();
+    end if;
 end $$;
 
 -- A subscriber with one attempt has to record its dead letter, or the runtime would take the refusal for an outage.

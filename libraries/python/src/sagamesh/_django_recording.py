@@ -9,7 +9,7 @@ from django.apps import apps
 from django.conf import settings
 from django.contrib.auth import get_user_model
 from django.core.exceptions import RequestDataTooBig, ValidationError
-from django.db import IntegrityError
+from django.db import IntegrityError, connections, router
 from django.http import HttpRequest, HttpResponse, HttpResponseBase, RawPostDataException, UnreadablePostError
 from django.shortcuts import resolve_url
 from django.urls import NoReverseMatch
@@ -92,15 +92,27 @@ def _admit(request: HttpRequest, user_id: str | None) -> None:
     # Unless the capture has the user's row, a stand-in gets the id, which foreign keys need.
     name = {} if model._meta.pk.name == model.USERNAME_FIELD else {model.USERNAME_FIELD: user_id}
     try:
-        user, _ = model._default_manager.get_or_create(pk=user_id, defaults=name)
+        user, is_new = model._default_manager.get_or_create(pk=user_id, defaults=name)
     except (IntegrityError, ValidationError, ValueError):
         # The view then refuses the request, and the replay takes its events from the capture.
         return
+    if is_new:
+        _report_stand_in(router.db_for_write(model))
 
     async def auser() -> Any:
         return user
 
     vars(request).update(user=user, auser=auser, _force_auth_user=user)
+
+
+def _report_stand_in(alias: str) -> None:
+    """Keeps `explore` from taking the stand-in's rows for a write of the view. Only its databases have this function."""
+    if connections[alias].vendor != "postgresql":
+        return
+    with connections[alias].cursor() as cursor:
+        cursor.execute("select to_regproc('mesh.report_stand_in') is not null")
+        if cursor.fetchone()[0]:
+            cursor.execute("select mesh.report_stand_in()")
 
 
 def _without_login_page(response: HttpResponseBase) -> HttpResponseBase:
