@@ -115,7 +115,7 @@ fn judge_filters(live: &Value, declared: &Value) -> Verdict {
     if !removed.is_empty() {
         effects.push(format!("pending events under {} are not delivered any more", removed.join(", ")));
     }
-    note(effects.join("; "))
+    if effects.is_empty() { Verdict::Safe } else { note(effects.join("; ")) }
 }
 
 /// The subjects in `from` that none in `in_` covers.
