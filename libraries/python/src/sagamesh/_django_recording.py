@@ -106,7 +106,7 @@ def _admit(request: HttpRequest, user_id: str | None) -> None:
 
 
 def _report_stand_in(alias: str) -> None:
-    """Keeps `explore` from taking the stand-in's rows for a write of the view. Only its databases have this function."""
+    """Keeps `explore` from taking the stand-in's rows for a write of the view. Only its databases have the function."""
     if connections[alias].vendor != "postgresql":
         return
     with connections[alias].cursor() as cursor:
