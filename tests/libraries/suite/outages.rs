@@ -6,7 +6,7 @@ use sqlx::{Connection, PgConnection, PgExecutor};
 use testkit::{Direction, wait};
 
 use super::Adapter;
-use super::deliveries::{self, PAUSED, Pause};
+use super::deliveries::{PAUSED, Pause};
 use super::probe::{Probe, Replica};
 use super::requests::{DONE_ONCE, work};
 
