@@ -84,9 +84,17 @@ async fn a_subscriber_is_paused_rehearsed_resumed_and_rebuilt() {
     assert_eq!(until_printed(&caller, "doctor", "connections are in use: 1 for list-declines").await, 1);
     blocker.rollback().await.unwrap();
 
-    // With two events, a rebuild tries to share a transaction.
-    decline(&nats, place(&running).await, None).await;
-    until_printed(&caller, "subscribers rebuild orders list-declines --yes --force", "rebuild 3 has finished").await;
+    // A rebuild tries to share a transaction once several events reach it together.
+    let found_out = wait::until("a subscriber that runs alone", PATIENCE, || async {
+        for _ in 0..4 {
+            decline(&nats, place(&running).await, None).await;
+        }
+        caller.run(&["subscribers", "rebuild", "orders", "list-declines", "--yes", "--force"]).await;
+        let (_, listed) = caller.run(&["subscribers", "list", "orders"]).await;
+        let subscribers = listed["services"][0]["subscribers"].as_array().cloned().unwrap_or_default();
+        subscribers.iter().any(|it| it["runs_alone"].is_string()).then_some(()).ok_or(listed.to_string())
+    });
+    found_out.await.unwrap();
     the_list_says_why_a_subscriber_runs_alone(&caller).await;
     running.stop().await.unwrap();
 }
