@@ -23,7 +23,8 @@ const OTHER_MANIFESTS: [&str; 4] = ["Cargo.toml", "go.sum", "package-lock.json",
 pub fn files_in(folder: &Path, excluded: &[PathBuf]) -> Vec<PathBuf> {
     let is_own = |entry: &DirEntry| {
         let (path, name) = (entry.path(), entry.file_name().to_string_lossy());
-        let is_installed = entry.file_type().is_dir() && (SKIPPED.contains(&&*name) || path.join("pyvenv.cfg").exists());
+        let is_installed =
+            entry.file_type().is_dir() && (SKIPPED.contains(&&*name) || path.join("pyvenv.cfg").exists());
         !name.starts_with('.') && !is_installed && !excluded.iter().any(|it| it == path)
     };
     let entries = WalkDir::new(folder).min_depth(1).sort_by_file_name().into_iter().filter_entry(is_own);

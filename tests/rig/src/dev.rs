@@ -84,7 +84,7 @@ impl Dev {
         logged.await.unwrap();
     }
 
-    /// What `dev.json` has now.
+    /// The current content of `dev.json`.
     pub fn record(&self) -> DevRecord {
         serde_json::from_slice(&fs::read(self.state.join("dev.json")).unwrap()).unwrap()
     }

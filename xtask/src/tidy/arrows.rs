@@ -126,19 +126,22 @@ pub(super) const MAY_USE: &[(&str, &[&str])] = &[
     (
         "tests",
         &[
+            "client",
             "contracts",
             "envelope",
             "events",
+            "inventory",
+            "loyalty",
             "mesh",
             "meshctl",
-            "rig",
-            "sandbox",
-            "testkit",
-            "loyalty",
+            "notifications",
             "orders",
             "payments",
-            "inventory",
-            "notifications",
+            "project",
+            "rig",
+            "sandbox",
+            "sidecar",
+            "testkit",
         ],
     ),
     // The names in the charts are compared with the documents, which are compared with the code elsewhere.
@@ -146,7 +149,7 @@ pub(super) const MAY_USE: &[(&str, &[&str])] = &[
     ("tests/rig", &["client", "envelope", "project", "sandbox", "testkit"]),
     ("tests/chaos", &["acceptance", "testkit"]),
     // The benchmark program also serves as `meshctl` and as the sidecar.
-    ("bench", &["envelope", "mesh", "meshctl", "testkit"]),
+    ("bench", &["envelope", "mesh", "meshctl", "project", "sandbox", "sidecar", "testkit"]),
     ("bench/lean", &["contracts", "mesh"]),
     // `mesh` and `meshctl` only in its tests, which compare their definitions with the documents.
     ("xtask", &["mesh", "meshctl", "testkit"]),

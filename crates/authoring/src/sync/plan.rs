@@ -14,8 +14,8 @@ use project::nats::{Config, config};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
-use walkdir::WalkDir;
 use sidecar::subscribers::Subscribers;
+use walkdir::WalkDir;
 
 /// The mark in the first line of a generated text file.
 pub(super) const GENERATED: &str = "Written by `meshctl sync`";

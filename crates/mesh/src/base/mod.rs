@@ -24,10 +24,10 @@ pub(crate) mod pending;
 pub(crate) mod plain;
 pub(crate) mod recorded_tables;
 pub(crate) mod redaction;
+pub(crate) mod secret_file;
 #[cfg(test)]
 pub(crate) mod shared_cases;
 pub(crate) mod sharing;
 pub mod telemetry;
-pub(crate) mod secret_file;
 pub(crate) mod uncounted;
 pub(crate) mod undeclared;

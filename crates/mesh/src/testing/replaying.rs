@@ -26,7 +26,8 @@ impl TestBed {
     pub async fn replay(&self, file: impl AsRef<Path>) -> anyhow::Result<()> {
         let file = file.as_ref();
         let opened = std::fs::File::open(file).with_context(|| format!("{} cannot be read", file.display()))?;
-        let capture = replay::file::read_from(envelope::text::reader(opened)).with_context(|| file.display().to_string())?;
+        let capture =
+            replay::file::read_from(envelope::text::reader(opened)).with_context(|| file.display().to_string())?;
         let services = Services::from([(self.mesh.context().name.to_owned(), Some(self.replayer.description()))]);
         let mut sandbox = OneService { bed: self, services, injected: Vec::new(), read: Vec::new(), stored: 0 };
         // Events that the test published earlier are not part of the replay.

@@ -40,7 +40,9 @@ fn a_capture_is_read_back_however_it_was_saved() {
     let text = text(&flow());
     let windows = format!("\u{feff}\r\n{}", text.replace('\n', "\r\n \r\n"));
     let utf16: Vec<u8> = windows.encode_utf16().flat_map(u16::to_le_bytes).collect();
-    for saved in [text.as_bytes(), text.trim_end().as_bytes(), text.replace('\n', "\r").as_bytes(), windows.as_bytes(), &utf16] {
+    for saved in
+        [text.as_bytes(), text.trim_end().as_bytes(), text.replace('\n', "\r").as_bytes(), windows.as_bytes(), &utf16]
+    {
         assert_eq!(parsed(saved).unwrap().flows, [flow()]);
     }
     assert!(text.contains(r#""data":{"z":1.50, "a":"ü"}"#), "{text}");

@@ -48,6 +48,9 @@ impl StoreCopy {
 }
 
 fn copy(from: &Path, to: &Path) -> Result<()> {
-    crate::scratch::copy_folder(from, to, |_| Ok(()))
-        .map_err(Error::io(format!("copy {} to {}", from.display(), to.display())))
+    crate::scratch::copy_folder(from, to, |_| Ok(())).map_err(Error::io(format!(
+        "copy {} to {}",
+        from.display(),
+        to.display()
+    )))
 }

@@ -95,7 +95,11 @@ fn template(programs: &PostgresPrograms, account: Option<&Account>) -> Result<Pa
 
 /// Copies a data directory, giving every file to `account`.
 pub(super) fn copy(from: &Path, to: &Path, account: Option<&Account>) -> std::io::Result<()> {
-    crate::scratch::copy_folder(from, to, |copy| if copy.is_dir() { own(copy, account) } else { chown_to(copy, account) })
+    crate::scratch::copy_folder(
+        from,
+        to,
+        |copy| if copy.is_dir() { own(copy, account) } else { chown_to(copy, account) },
+    )
 }
 
 /// Gives a directory to `account` alone.

@@ -146,7 +146,8 @@ impl<S: DeadLetterStore> Control<S> {
         }
         let versions = self.lifecycle.readiness().versions();
         StatusReply {
-            readiness, database_connections,
+            readiness,
+            database_connections,
             versions,
             gap: self.lifecycle.readiness().gap(),
             full_pool: self.context.connections.full(),

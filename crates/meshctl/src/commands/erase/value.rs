@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
-use cli_base::outcome::Failure;
 use cli_base::json;
+use cli_base::outcome::Failure;
 use replay::personal::Needle;
 
 /// The characters that cannot be seen, and that no value begins or ends with.

@@ -62,7 +62,8 @@ pub(super) fn verify(folder: &Path, place: &Place) -> anyhow::Result<()> {
 /// Reads the blocks of one type from a PEM file, and fails if there are none.
 fn read_pem<T: PemObject>(folder: &Path, name: &str) -> anyhow::Result<Vec<T>> {
     let bytes = json::read_bytes(&folder.join(name))?;
-    let blocks: Vec<T> = T::pem_slice_iter(&envelope::text::plain(&bytes)).collect::<Result<_, _>>().context(name.to_owned())?;
+    let blocks: Vec<T> =
+        T::pem_slice_iter(&envelope::text::plain(&bytes)).collect::<Result<_, _>>().context(name.to_owned())?;
     anyhow::ensure!(!blocks.is_empty(), "{name} has no PEM block of its kind");
     Ok(blocks)
 }

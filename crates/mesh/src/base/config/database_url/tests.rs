@@ -139,7 +139,8 @@ async fn a_ca_file_is_used_in_every_verifying_mode_and_refused_with_a_byte_order
     let (ours, folder) = (postgres.tls_files().unwrap(), testkit::scratch::dir("marked").unwrap());
     let saved = |mark: &str, path: &std::path::Path| {
         let copy = folder.path().join(path.file_name().unwrap());
-        std::fs::write(&copy, format!("{mark}{}", std::fs::read_to_string(path).unwrap().replace('\n', "\r\n"))).unwrap();
+        std::fs::write(&copy, format!("{mark}{}", std::fs::read_to_string(path).unwrap().replace('\n', "\r\n")))
+            .unwrap();
         copy.display().to_string()
     };
     let refused = read(&format!("postgres://kim@db/orders?sslrootcert={}", saved("\u{feff}", &ours.authority)), &[]);
