@@ -174,7 +174,7 @@ impl<'a> Executor<'a> {
         Ok((self.runner.database(service)?.without(snapshot, event, subscriber).await?, others))
     }
 
-    /// What a step leaves if it is rolled back. Once for each behaviour is enough, where every step would double the search's time.
+    /// The changes that a step leaves if it is rolled back. Once for each behaviour is enough, where every step would double the search's time.
     async fn left_by_rollback(
         &mut self,
         from: &Snapshot,

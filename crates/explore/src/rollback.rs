@@ -20,7 +20,7 @@ pub(crate) enum Rollback {
     /// The step wrote to no table that counts, or had no transaction that the mesh knows.
     NotNeeded,
     Clean,
-    /// What is left, in words.
+    /// The changes that are left, in words.
     Left(String),
 }
 

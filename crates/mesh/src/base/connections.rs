@@ -121,7 +121,7 @@ impl Connections {
         Held { connections: self.clone(), subscriber, since }
     }
 
-    /// Who may start in one of `free_workers` now.
+    /// The subscribers that may start in one of `free_workers` now.
     pub(crate) fn room(&self, free_workers: usize) -> Room {
         self.state().room(free_workers)
     }

@@ -175,10 +175,7 @@ impl Backend for Service {
                 .with_external_consumer(self.has_external_consumer);
             lifecycle.spawn_essential("recovery", recovery.run());
         }
-        for sentinel in pools.sentinels(config) {
-            lifecycle.spawn_essential("sentinel", sentinel.watch(soft.clone()));
-        }
-        lifecycle.spawn_essential("outages", pools.outages(config, context).watch(soft.clone()));
+        watch_database(config, &pools, process);
         let tables = schema::Tables::of(self.name, &self.migrations);
         let has_pooler = config.relay_database_url.is_some();
         lifecycle.spawn_essential("upkeep", upkeep::run(mesh.clone(), Arc::clone(broker), tables, has_pooler));
@@ -222,6 +219,15 @@ impl Service {
         let watching = full_pool::watch(connections.clone(), mesh.pool().clone(), self.program_health.clone());
         mesh.lifecycle().spawn_essential("pool", mesh.lifecycle().soft().clone().run_until_cancelled_owned(watching));
     }
+}
+
+/// Starts the tasks that notice silent connections and outages.
+fn watch_database(config: &Config, pools: &Pools, process: &Process) {
+    let Process { context, lifecycle, .. } = process;
+    for sentinel in pools.sentinels(config) {
+        lifecycle.spawn_essential("sentinel", sentinel.watch(lifecycle.soft().clone()));
+    }
+    lifecycle.spawn_essential("outages", pools.outages(config, context).watch(lifecycle.soft().clone()));
 }
 
 /// Wakes the relay whenever a library has committed the events of a request.

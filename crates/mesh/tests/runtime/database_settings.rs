@@ -1,7 +1,5 @@
 //! Database settings made by others are respected, do not affect a service, or make it refuse to start.
 
-use std::time::Duration;
-
 use mesh::testing::{Running, TestBed};
 use mesh::{Failure, Handled, Policy, Progress, Received, Subscriber, Timer, Tx};
 use testkit::{Postgres, PostgresOptions};
@@ -38,8 +36,6 @@ impl Subscriber for SellsSeat {
         if sqlx::query("select from sale").fetch_optional(&mut *tx).await?.is_some() {
             return Ok(Handled::NoEffect("sold_out"));
         }
-        // Other buyers find the seat free meanwhile.
-        tokio::time::sleep(Duration::from_millis(200)).await;
         sqlx::query("insert into sale values ($1)").bind(received.event.id).execute(&mut *tx).await?;
         Ok(Handled::Effect)
     }
@@ -55,7 +51,13 @@ async fn handlers_keep_a_serializable_default_and_the_relay_does_not_need_it() {
         .await;
     execute(world.pool(), format!("alter table mesh.outbox_sent add {}", only("read committed"))).await;
     let running = world.run(service().subscribe(SellsSeat)).await;
+    // This lock lets buyers read, so that several of them find the seat free.
+    let mut blocker = world.pool().begin().await.unwrap();
+    sqlx::query("lock table sale in exclusive mode").execute(&mut *blocker).await.unwrap();
     running.publish(&Vec::from_iter((1..=8).map(|buyer| opened(buyer, 1)))).await.unwrap();
+    let two_wait = "select least(count(*), 2) from pg_locks where relation = 'sale'::regclass and not granted";
+    world.until_count(two_wait, 2).await;
+    blocker.rollback().await.unwrap();
     world.until_count("select count(*) from mesh.inbox", 8).await;
     world.until_count("select count(*) from mesh.outbox_sent", 8).await;
     running.stop().await.unwrap();

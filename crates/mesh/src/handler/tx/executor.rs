@@ -10,7 +10,7 @@ use sqlx::postgres::{PgArguments, PgQueryResult, PgRow, PgStatement, PgTypeInfo}
 use sqlx::{Describe, Either, Execute, Executor, PgConnection, Postgres, SqlStr};
 
 use super::Tx;
-use super::shared::Interrupt;
+use super::interrupt::Interrupt;
 
 /// A query that has been taken apart, because sqlx gives its text only in exchange for the query.
 struct Query {

@@ -6,6 +6,7 @@ mod context;
 pub(crate) mod deferred;
 mod executor;
 mod found_rows;
+mod interrupt;
 pub(crate) mod limits;
 mod links;
 mod origin;
@@ -34,16 +35,18 @@ use crate::postgres::errors::is_outage;
 use crate::postgres::sessions::{CHECK, Session};
 use begin::Alone;
 use deferred::Unsent;
+use interrupt::Interrupt;
 use origin::Lineage;
 use repeat::Repeat;
-use shared::{Interrupt, Sharing};
+use shared::Sharing;
 
 pub(crate) use begin::{BEGIN, Database, Worker, admit_request};
+pub(crate) use deferred::Writes;
 pub(crate) use found_rows::FoundRows;
+pub(crate) use interrupt::Interruption;
 pub use origin::Cause;
 pub(crate) use origin::Origin;
 pub(crate) use repeat::{REQUEST_DIGEST, StoredReply};
-pub(crate) use shared::{Interruption, Writes};
 
 /// A transaction on a service's database that can also publish events. The runtime commits it when the handler succeeds;
 /// dropping it uncommitted rolls everything back.

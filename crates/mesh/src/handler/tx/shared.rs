@@ -4,23 +4,20 @@
 //! the session, read the transaction's identity, catch an error or wait for the commit. Otherwise it is interrupted before its
 //! statement is sent, the transaction is rolled back, and the handler runs alone from then on.
 
-use std::future::poll_fn;
-use std::pin::pin;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, OnceLock};
-use std::task::Poll;
 
 use futures_util::FutureExt;
 use sqlx::SqlStr;
 use tokio::time::Instant;
 
-use super::deferred::Unsent;
+use super::deferred::{Unsent, Writes};
+use super::interrupt::{Interrupt, Interruption};
 use super::{Database, Origin, Tx, begin};
 use crate::base::context::ServiceContext;
 use crate::base::isolation::Isolation;
 use crate::base::plain;
 use crate::outbox::StagedEvent;
-use crate::postgres::errors::is_locked;
 
 /// Fails the transaction, so that the server refuses every later statement and frees its locks.
 const ABORT: &str =
@@ -31,59 +28,6 @@ const CONFIRM_PLAIN: &str = "select mesh.confirm_plain_schema()";
 
 /// The most statements that a transaction remembers as plain. A handler that builds its text has a new one each time.
 const REMEMBERED_MAX: usize = 32;
-
-/// Whether a shared transaction holds [deferred writes](Tx::defer) back.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Writes {
-    HeldBack,
-    /// Slower, but an error shows which handler has caused it.
-    AtOnce,
-}
-
-/// Why a shared transaction cannot commit.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum Interruption {
-    #[error("a handler is not plain")]
-    NotPlain,
-    #[error("a handler's statement failed")]
-    Failed,
-    #[error("a handler's statement could not get a lock in time")]
-    Blocked,
-    /// It may be the write of any handler so far.
-    #[error("a write that was held back failed")]
-    HeldWrite,
-}
-
-/// The first interruption of a transaction. The runtime watches it while a handler has borrowed the [`Tx`].
-#[derive(Debug, Clone, Default)]
-pub(crate) struct Interrupt(Arc<OnceLock<Interruption>>);
-
-impl Interrupt {
-    pub(super) fn raise(&self, interruption: Interruption) {
-        self.0.get_or_init(|| interruption);
-    }
-
-    pub(super) fn raise_for(&self, error: &sqlx::Error) {
-        self.raise(if is_locked(error) { Interruption::Blocked } else { Interruption::Failed });
-    }
-
-    pub(super) fn check(&self) -> Result<(), Interruption> {
-        self.0.get().map_or(Ok(()), |interruption| Err(*interruption))
-    }
-
-    /// Waits for a handler. An interrupted one is dropped as soon as it waits, and its result is void even if it has caught the error.
-    pub(crate) async fn guard<F: Future>(&self, handler: F) -> Result<F::Output, Interruption> {
-        let mut handler = pin!(handler);
-        poll_fn(|context| {
-            let polled = handler.as_mut().poll(context);
-            match self.check() {
-                Ok(()) => polled.map(Ok),
-                Err(interruption) => Poll::Ready(Err(interruption)),
-            }
-        })
-        .await
-    }
-}
 
 /// The state of a shared transaction.
 #[derive(Debug)]
@@ -213,11 +157,5 @@ impl Tx {
     /// The statement that has to precede the commit, if any.
     pub(super) fn confirmation(&self) -> Option<&'static str> {
         self.sharing.as_ref().filter(|sharing| !sharing.admitted.is_empty()).map(|_| CONFIRM_PLAIN)
-    }
-}
-
-impl From<Interruption> for sqlx::Error {
-    fn from(interruption: Interruption) -> Self {
-        Self::Protocol(format!("the shared transaction is given up: {interruption}"))
     }
 }

@@ -54,7 +54,7 @@ async fn the_wait_for_a_connection_uses_no_attempt() {
     fn late<T: Send + 'static>(output: T) -> BoxFuture<'static, sqlx::Result<T>> {
         Box::pin(async move {
             if HandlerTimeout::current().is_some() {
-                tokio::time::sleep(2 * TIMEOUT).await;
+                wait::elapse(2 * TIMEOUT).await;
             }
             Ok(output)
         })

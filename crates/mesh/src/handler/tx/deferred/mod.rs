@@ -16,6 +16,7 @@ use super::{Interruption, Tx};
 use value::Value;
 
 pub(super) use unsent::Unsent;
+pub(crate) use unsent::Writes;
 
 /// Why a deferred write failed.
 #[derive(Debug, thiserror::Error)]

@@ -15,7 +15,14 @@ use sqlx::{AssertSqlSafe, Executor, PgConnection};
 
 use super::statement::is_write_without_result;
 use super::value::Value;
-use crate::handler::tx::Writes;
+
+/// Whether a shared transaction holds [deferred writes](crate::Tx::defer) back.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Writes {
+    HeldBack,
+    /// Slower, but an error shows which handler has caused it.
+    AtOnce,
+}
 
 /// The length of the query and its values at which it is sent, which limits the memory of a handler that writes in a loop.
 const BYTES_MAX: usize = 1 << 20;
