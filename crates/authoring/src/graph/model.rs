@@ -168,7 +168,7 @@ fn nodes(catalogue: &Catalogue) -> Vec<EventNode> {
                 continue;
             }
             nodes.push(EventNode {
-                name: name,
+                name,
                 service: entry.service.clone(),
                 majors: vec![declared.event_type.major],
                 outcome: declared.outcome.clone(),

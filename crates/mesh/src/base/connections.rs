@@ -68,17 +68,17 @@ pub(crate) struct Held {
 /// The subscribers that may take a connection at one moment.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Room {
-    ForAll,
-    ForAllBut(Vec<&'static str>),
-    ForNone,
+    All,
+    AllBut(Vec<&'static str>),
+    Nobody,
 }
 
 impl Room {
     pub(crate) fn is_for(&self, subscriber: &str) -> bool {
         match self {
-            Self::ForAll => true,
-            Self::ForAllBut(holders) => !holders.contains(&subscriber),
-            Self::ForNone => false,
+            Self::All => true,
+            Self::AllBut(holders) => !holders.contains(&subscriber),
+            Self::Nobody => false,
         }
     }
 }
@@ -136,7 +136,7 @@ impl Connections {
         let state = self.state();
         let free_workers = state.limit.map_or(usize::MAX, |limit| limit.workers.saturating_sub(state.in_use()));
         let is_slow = state.held.values().flatten().any(|since| since.elapsed() >= long);
-        is_slow && state.room(free_workers) != Room::ForAll
+        is_slow && state.room(free_workers) != Room::All
     }
 
     /// Each subscriber that holds connections, with their number.
@@ -173,15 +173,15 @@ impl State {
     }
 
     fn room(&self, free_workers: usize) -> Room {
-        let Some(Limit { connections, workers }) = self.limit else { return Room::ForAll };
+        let Some(Limit { connections, workers }) = self.limit else { return Room::All };
         let free = connections.saturating_sub(self.in_use()).min(free_workers);
         let spare = workers.div_ceil(SET_ASIDE).min(workers.saturating_sub(1)).min(self.subscribers.saturating_sub(1));
         if free > spare {
-            Room::ForAll
+            Room::All
         } else if free > 0 {
-            Room::ForAllBut(self.held.keys().copied().collect())
+            Room::AllBut(self.held.keys().copied().collect())
         } else {
-            Room::ForNone
+            Room::Nobody
         }
     }
 
@@ -272,7 +272,7 @@ mod tests {
         connections.share_among(2);
         connections.limit(48, 2);
         let _held = connections.occupy("slow");
-        assert_eq!(connections.room(1), Room::ForAllBut(vec!["slow"]));
+        assert_eq!(connections.room(1), Room::AllBut(vec!["slow"]));
         let long = Duration::from_secs(1);
         assert!(!connections.is_taken_by_slow_work(long));
         tokio::time::advance(long).await;

@@ -28,8 +28,10 @@ const SUSPECTS: [(&str, &str); 9] = [
     (r#"\bu&["']"#, "has quotes or comments that cannot be read"),
 ];
 
+#[expect(clippy::expect_used, reason = "the patterns are constant, and the shared cases use each")]
 static HARMLESS_WORDS: LazyLock<Regex> =
     LazyLock::new(|| Regex::new(&in_ascii(HARMLESS)).expect("the pattern is valid"));
+#[expect(clippy::expect_used, reason = "the patterns are constant, and the shared cases use each")]
 static SUSPECT_WORDS: LazyLock<RegexSet> =
     LazyLock::new(|| RegexSet::new(SUSPECTS.map(|(pattern, _)| in_ascii(pattern))).expect("the patterns are valid"));
 

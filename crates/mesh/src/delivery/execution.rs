@@ -67,7 +67,9 @@ pub(super) async fn execute<I: Inbox>(
         };
         if !is_retried {
             return match ended {
-                Ended::Failed(Failure::Conflict(error)) if error.is::<Postponed>() => Ended::Failed(Failure::Retry(error)),
+                Ended::Failed(Failure::Conflict(error)) if error.is::<Postponed>() => {
+                    Ended::Failed(Failure::Retry(error))
+                }
                 ended => ended,
             };
         }

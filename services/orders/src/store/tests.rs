@@ -94,7 +94,7 @@ async fn impatient(database: &TestDatabase) -> Transaction<'static, Postgres> {
 async fn a_locked_order_makes_others_wait() {
     let database = database().await;
     let mut first = impatient(&database).await;
-    let order = placed(&mut *first, 1, ALICE, LATER).await;
+    let order = placed(&mut first, 1, ALICE, LATER).await;
     first.commit().await.unwrap();
     let mut first = impatient(&database).await;
     assert_eq!(lock(&mut *first, order.order_id).await.unwrap(), Some(order.clone()));

@@ -86,7 +86,7 @@ async fn a_load_starts_at_the_snapshot_unless_another_fold_made_it() {
 async fn of_two_writers_that_read_the_same_state_one_starts_over() {
     let database = database().await;
     let mut first = database.pool().begin().await.unwrap();
-    opened(&mut *first, ALICE, 100).await;
+    opened(&mut first, ALICE, 100).await;
     first.commit().await.unwrap();
 
     let mut first = database.pool().begin().await.unwrap();
@@ -117,7 +117,7 @@ async fn charged(pool: PgPool, n: u128, wait_in_line: bool) -> sqlx::Result<bool
 async fn an_account_never_pays_more_than_it_has() {
     for wait_in_line in [true, false] {
         let database = database().await;
-        opened(&mut *database.pool().acquire().await.unwrap(), ALICE, 70).await;
+        opened(&mut database.pool().acquire().await.unwrap(), ALICE, 70).await;
         let mut charges = JoinSet::new();
         for n in 1..=10 {
             let pool = database.pool().clone();

@@ -81,7 +81,7 @@ async fn the_table_itself_refuses_an_oversell() {
 #[tokio::test]
 async fn locked_stock_makes_others_wait() {
     let database = database().await;
-    counted(&mut *database.pool().acquire().await.unwrap(), "cup", 5).await;
+    counted(&mut database.pool().acquire().await.unwrap(), "cup", 5).await;
     let (cup, one) = (sku("cup"), demand(&[("cup", 1)]));
     let mut first = impatient(&database).await;
     assert!(lock(&mut *first, &cup).await.unwrap().is_some());
@@ -108,7 +108,7 @@ async fn ordered(pool: PgPool, demand: Demand) -> sqlx::Result<bool> {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_last_unit_is_reserved_once() {
     let database = database().await;
-    counted(&mut *database.pool().acquire().await.unwrap(), "cup", 7).await;
+    counted(&mut database.pool().acquire().await.unwrap(), "cup", 7).await;
     let mut orders = JoinSet::new();
     for _ in 0..10 {
         orders.spawn(ordered(database.pool().clone(), demand(&[("cup", 1)])));
