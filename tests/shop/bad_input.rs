@@ -31,7 +31,7 @@ async fn an_invalid_file_exits_with_2_and_is_not_modified() {
             format!("line {confirmed}: unknown event type orders.order_lost.v1"),
         ),
         (
-            good.replacen('\n', &format!("\n{}\n", "x".repeat(2 << 20)), 1),
+            good.replacen('\n', &format!("\n{{\"kind\":\"{}\"}}\n", "x".repeat(2 << 20)), 1),
             "line 2: it is longer than the limit".to_owned(),
         ),
     ];

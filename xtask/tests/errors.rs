@@ -29,7 +29,7 @@ const SHOWN: [(&str, &str); 12] = [
 ];
 
 /// Errors that are not on the page, each with where or why it is reported instead.
-const ELSEWHERE: [(&str, &str, &str); 35] = [
+const ELSEWHERE: [(&str, &str, &str); 36] = [
     ("crates/mesh/src/handler/failure.rs", "Quoting", "carries the text of another error"),
     ("crates/mesh/src/handler/remote/health.rs", "TimedOut", "the cause of a failed attempt behind the sidecar"),
     ("crates/mesh/src/handler/remote.rs", "ClosedConnection", "the cause of a failed attempt behind the sidecar"),
@@ -46,7 +46,8 @@ const ELSEWHERE: [(&str, &str, &str); 35] = [
     ("crates/mesh/src/consumer/message.rs", "NoMetadata", "the detail of a dead letter `unroutable`"),
     ("crates/mesh/src/admin/control/request.rs", "Refused", "the answer to a tool, which prints it"),
     ("crates/mesh/src/store/operation.rs", "OperationError", "the answer to a tool, which prints it"),
-    ("crates/mesh/src/handler/tx/limits.rs", "MayHaveWaited", "logged at debug level: the delivery runs alone"),
+    ("crates/mesh/src/handler/tx/interrupt.rs", "Interruption", "logged at debug level: the deliveries run alone"),
+    ("crates/mesh/src/delivery/remote/webhook.rs", "EventsInReply", "the detail of a dead letter"),
     ("crates/mesh/src/store/postgres/batch/mod.rs", "Broken", "logged at debug level: the deliveries run alone"),
     ("crates/mesh/src/delivery/verdict.rs", "Outage", "carries the text of another error"),
     ("crates/mesh/src/base/failpoints/armed.rs", "FaultError", "of builds for tests"),

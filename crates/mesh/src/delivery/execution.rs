@@ -94,14 +94,15 @@ async fn guarded<I: Inbox>(
     let overdue = Arc::new(OnceLock::new());
     let kept_by_task = (running, Arc::clone(&overdue));
     let (inbox, subscriber) = (delivery.inbox.clone(), Arc::clone(subscriber));
-    let work = async move {
+    // Boxed, because every future around this one would grow with it, until an unoptimised build overflows its stack.
+    let work = Box::pin(async move {
         let _kept = kept_by_task;
         // Decode inside the task: it runs the contract's own code, which may panic too.
         match subscriber.prepare(&execution.incoming, attempt) {
             Ok(prepared) => inbox.run(execution, prepared).await,
             Err(error) => Ended::Undecodable(error),
         }
-    };
+    });
     let ended = isolated("the handler", timeout, work).await;
     if holds_connection && delivery.is_running(incoming, name) {
         // It has timed out, and has its connection until its task ends.

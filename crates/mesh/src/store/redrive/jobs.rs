@@ -111,7 +111,7 @@ async fn apply_under_lease<S: Jobs>(store: &S, job: &mut S::Job, member: &S::Mem
         let renewed = store.renew(&mut job).await;
         renewed.inspect_err(|error| tracing::debug!(%error, "an operation could not be renewed")).unwrap_or(true)
     };
-    lease::renew_during(store.apply(member), RENEW_EVERY, renew).await
+    lease::renew_during(Box::pin(store.apply(member)), RENEW_EVERY, renew).await
 }
 
 pub(crate) async fn wait_to_try_again(soft: &CancellationToken) {
