@@ -1126,7 +1126,7 @@ create or replace function mesh.why_no_plain_words(code text) returns text langu
 declare
     rest constant text := regexp_replace(lower(code collate "C"),
         E'\\m(pg_(catalog|advisory_xact_lock(_shared)?|backend_pid|column_size|get_serial_sequence|sleep|typeof)'
-        '|mesh[.](read_saga|find_rows|record_rows))\\M', ' ', 'g');
+        '|mesh[.](read_saga|find_rows|record_rows|original_time))\\M', ' ', 'g');
 begin
     return case
         when rest ~ E'\\m(set_config|set_limit|setseed|isn_weak|lo_open|dblink\\w*|pg_settings|pg_temp\\w*)\\M'

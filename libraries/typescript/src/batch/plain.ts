@@ -8,7 +8,7 @@ const SAVEPOINT_COMMANDS = new Set(["savepoint", "release", "rollback"]);
 /** The exceptions to `SUSPECTS`. */
 const HARMLESS = [
   /\bpg_(catalog|advisory_xact_lock(_shared)?|backend_pid|column_size|get_serial_sequence|sleep|typeof)\b/gi,
-  /\bmesh\.(read_saga|find_rows|record_rows)\b/gi,
+  /\bmesh\.(read_saga|find_rows|record_rows|original_time)\b/gi,
 ];
 
 const SUSPECTS: [RegExp, string][] = [
