@@ -33,14 +33,14 @@ impl Incident {
     /// Edits the program first.
     async fn start_with(language: Language, file: &str, schema: &str, edits: &[(&str, &str)]) -> Self {
         let file = format!("tests/probe/{file}");
-        let (adapter, runner) = match language {
-            Language::Python => (PSYCOPG, "python3"),
-            Language::TypeScript => (PG, "node"),
+        let (adapter, command): (_, &[&str]) = match language {
+            Language::Python => (PSYCOPG, &["python3", &file]),
+            Language::TypeScript => (PG, &["node", "--import", "tsx", &file]),
         };
         let (project, folder) = language.library().await;
         project.write("library/tests/probe/incidents.sql", schema);
         edits.iter().for_each(|(from, to)| project.replace(&format!("library/{file}"), from, to));
-        let mut probe = Probe::prepare((project, folder), adapter, &[runner, &file], &[]).await;
+        let mut probe = Probe::prepare((project, folder), adapter, command, &[]).await;
         let digest = probe.project.expect(0, "digest probe").await.out;
         probe.project.variables.push(("SAGAMESH_DIGEST", digest.trim().into()));
         Self { replica: probe.start().await, probe, source: format!("library/{file}") }
