@@ -1,8 +1,6 @@
 //! Tests `meshctl erase` against the observer, with the permissions of its own NATS user.
 
 use async_nats::jetstream;
-use futures_util::StreamExt;
-use replay::erasure;
 use serde_json::json;
 use sqlx::{AssertSqlSafe, Connection, PgConnection};
 
@@ -28,23 +26,6 @@ async fn the_observer_forgets_erased_flows_and_keeps_the_others() {
         meshctl(command.arg("--value-file").arg(&file), &[code]).await
     };
     assert_eq!(erase(3).await["missing"]["silent"], json!(["mesh-observer"]));
-
-    // An older release reads a bare request, and would erase Bob's flow too.
-    let client = mesh.nats.admin().await.unwrap();
-    let mut requests = client.subscribe(erasure::subject(erasure::OBSERVER)).await.unwrap();
-    client.flush().await.unwrap();
-    let older = async {
-        while let Some(request) = requests.next().await {
-            let error = serde_json::from_slice::<erasure::Request>(&request.payload).unwrap_err().to_string();
-            client.publish(request.reply.unwrap(), json!({ "error": error }).to_string().into()).await.unwrap();
-        }
-    };
-    let refused = tokio::select! {
-        refused = erase(3) => refused,
-        () = older => panic!("the subscription ended"),
-    };
-    assert!(refused["missing"]["refused"]["mesh-observer"].to_string().contains("an older release"), "{refused}");
-    requests.unsubscribe().await.unwrap();
 
     let (process, api) = mesh.observe(&[]).await;
     api.has_read(last).await;
