@@ -24,6 +24,8 @@ const MIGRATION_TIMEOUT_MS = 600_000;
 const CONNECT_WITHIN_MS = 15_000;
 /** An application may keep a connection of its pool for ever, as for `listen`, and the pool would wait for that. */
 const CLOSE_WITHIN_MS = 5000;
+/** Longer than clients and proxies keep an idle connection. Their next request could otherwise meet its close. */
+const KEEP_ALIVE_MS = 120_000;
 const SIGNALS = ["SIGTERM", "SIGINT"] as const;
 
 /** Where to listen, from `MESH_LISTEN`. */
@@ -88,7 +90,7 @@ async function serve<Db>(registry: Registry<Db>, { host, port }: Address): Promi
     const found = await route(registry, request.method ?? "", request.url ?? "")?.(requestOf(request));
     send(response, found ?? json(404, Problem.notFound(`${registry.service} has no such operation`)));
   };
-  const server = createServer((request, response) => {
+  const server = createServer({ keepAliveTimeout: KEEP_ALIVE_MS }, (request, response) => {
     answer(request, response).catch((error: Error) => response.destroy(error));
   });
   const drain = followRequests();

@@ -64,7 +64,12 @@ async fn live(language: &str, project: Project) {
         let body = json!({ "traveller": "Ada", "flight": "XY100", "seats": 1 });
         request.json(&body).timeout(PATIENCE).send().await?.error_for_status()
     };
-    stream::iter(0..TRIPS).for_each_concurrent(CLIENTS, async |n| drop(request(n).await.unwrap())).await;
+    let succeed = async |n: usize| {
+        if let Err(error) = request(n).await {
+            panic!("{language}: {error:?}\n{}", replicas[n % 3].log_tail(40));
+        }
+    };
+    stream::iter(0..TRIPS).for_each_concurrent(CLIENTS, succeed).await;
     until(&trips, ENDED, TRIPS).await;
     println!("{language}: {:.0} sagas a second", TRIPS as f64 / begun.elapsed().as_secs_f64());
 
