@@ -65,9 +65,15 @@ async fn live(language: &str, project: Project) {
         request.json(&body).timeout(PATIENCE).send().await?.error_for_status()
     };
     let succeed = async |n: usize| {
-        if let Err(error) = request(n).await {
-            panic!("{language}: {error:?}\n{}", replicas[n % 3].log_tail(40));
-        }
+        // On a busy machine a replica may shed a request, which its key makes safe to repeat.
+        let answer = wait::until("a replica that takes the request", PATIENCE, || async {
+            match request(n).await {
+                Err(error) if error.status().is_some_and(|status| status.as_u16() == 503) => Err(error),
+                answer => Ok(answer),
+            }
+        });
+        let answer = answer.await.unwrap();
+        assert!(answer.is_ok(), "{language}: {answer:?}\n{}", replicas[n % 3].log_tail(40));
     };
     stream::iter(0..TRIPS).for_each_concurrent(CLIENTS, succeed).await;
     until(&trips, ENDED, TRIPS).await;
