@@ -99,7 +99,9 @@ impl Habitual {
             Habit::ShowsSettings => return text(tx, SETTINGS, number).await,
             Habit::CountsSecrets => return text(tx, "select count(*) || ' for ' || $1 from own_secret", number).await,
             Habit::SetsTenant => return text(tx, SET_TENANT, number).await,
-            Habit::SetsTenantOnConnection => drop(sqlx::query(SET_TENANT).bind(number).execute(&mut **tx).await?),
+            Habit::SetsTenantOnConnection => {
+                sqlx::query(SET_TENANT).bind(number).execute(&mut **tx).await?;
+            }
             Habit::CountsOwnRows => return text(tx, OWN_ROWS, number).await,
             Habit::CatchesInSavepoint => return catching(tx, "select 1 / ($1 % 2)", number).await,
             Habit::IgnoresLock => return Ok(ignoring(tx, "select pg_advisory_xact_lock($1)", number).await),
