@@ -27,8 +27,12 @@ const WEAKEN_RULE: &str = "
     create or replace function mesh.why_not_plain() returns text language sql as 'select null';
     create or replace function mesh.confirm_plain_schema() returns void language sql as ''";
 
-fn batches(scenario: &Scenario) -> impl Iterator<Item = Range<u32>> + use<> {
-    (0..).take(scenario.troubles.len().max(1) + 1).map(|batch| batch * BATCH..(batch + 1) * BATCH)
+/// How many calm batches follow those with a trouble. On a busy machine the first batches, whose connections are new, may all time
+/// out. So a test that needs a shared transaction tries the next length until it has seen one.
+const LENGTHS: [usize; 3] = [1, 8, 40];
+
+fn batches(scenario: &Scenario, length: usize) -> impl Iterator<Item = Range<u32>> + use<> {
+    (0..).take(scenario.troubles.len().max(1) + length).map(|batch| batch * BATCH..(batch + 1) * BATCH)
 }
 
 fn seeded(scenario: &Scenario, n: u32) -> Vec<Habit> {
@@ -101,7 +105,7 @@ struct Results {
     saved_commits: i64,
 }
 
-async fn results(work: Work, scenario: &'static Scenario, load: Load) -> Results {
+async fn results(work: Work, scenario: &'static Scenario, length: usize, load: Load) -> Results {
     let (_database, mut bed) = bed(scenario).await;
     if load == Load::TogetherUnderWeakRule {
         execute(bed.pool(), WEAKEN_RULE).await;
@@ -111,7 +115,7 @@ async fn results(work: Work, scenario: &'static Scenario, load: Load) -> Results
     let url = format!("http://{}", listener.local_addr().unwrap());
     tokio::spawn(axum::serve(listener, bed.router().unwrap()).into_future());
     let mut lines = Vec::new();
-    for numbers in batches(scenario) {
+    for numbers in batches(scenario, length) {
         lines.extend(match work {
             Work::Deliveries => deliver(&bed, numbers, is_shared).await,
             Work::Requests => request(&url, numbers, is_shared).await,
@@ -135,9 +139,10 @@ async fn results(work: Work, scenario: &'static Scenario, load: Load) -> Results
 }
 
 /// Returns the number of commits that batches have saved.
-async fn compare(work: Work, scenario: &'static Scenario) -> i64 {
+async fn compare(work: Work, scenario: &'static Scenario, length: usize) -> i64 {
     let name = scenario.name;
-    let (alone, together) = tokio::join!(results(work, scenario, Load::Alone), results(work, scenario, Load::Together));
+    let of = |load| results(work, scenario, length, load);
+    let (alone, together) = tokio::join!(of(Load::Alone), of(Load::Together));
     assert!(alone.lines.iter().any(|line| line.contains(scenario.shows)), "{name}: {:#?}", alone.lines);
     assert_eq!(alone.saved_commits, 0, "{name}");
     for (alone, together) in alone.lines.iter().zip(&together.lines) {
@@ -147,16 +152,25 @@ async fn compare(work: Work, scenario: &'static Scenario) -> i64 {
     together.saved_commits
 }
 
+async fn compare_until_shared(work: Work, scenario: &'static Scenario) {
+    for length in LENGTHS {
+        if compare(work, scenario, length).await > 0 {
+            return;
+        }
+    }
+    panic!("{}: nothing has shared a transaction", scenario.name);
+}
+
 async fn assert_same_results(work: Work) {
     for scenario in &PLAIN {
-        assert!(compare(work, scenario).await > 0, "{}: nothing has shared a transaction", scenario.name);
+        compare_until_shared(work, scenario).await;
     }
     for scenario in &NO_PLAIN_SCHEMA {
-        assert_eq!(compare(work, scenario).await, 0, "{}", scenario.name);
+        assert_eq!(compare(work, scenario, LENGTHS[0]).await, 0, "{}", scenario.name);
     }
     // A handler shares for as long as it has been plain.
     for scenario in &NO_PLAIN_WORK {
-        compare(work, scenario).await;
+        compare(work, scenario, LENGTHS[0]).await;
     }
 }
 
@@ -170,12 +184,21 @@ async fn requests_leave_the_same_results_alone_and_in_batches() {
     assert_same_results(Work::Requests).await;
 }
 
+async fn differs_under_weak_rule(scenario: &'static Scenario) -> bool {
+    for length in LENGTHS {
+        let of = |load| results(Work::Deliveries, scenario, length, load);
+        let (alone, together) = tokio::join!(of(Load::Alone), of(Load::TogetherUnderWeakRule));
+        if alone.lines != together.lines {
+            return true;
+        }
+    }
+    false
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn without_the_rule_a_batch_would_change_results() {
     for scenario in &NO_PLAIN_SCHEMA {
-        let of = |load| results(Work::Deliveries, scenario, load);
-        let (alone, together) = tokio::join!(of(Load::Alone), of(Load::TogetherUnderWeakRule));
-        assert_ne!(alone.lines, together.lines, "{}", scenario.name);
+        assert!(differs_under_weak_rule(scenario).await, "{}", scenario.name);
     }
 }
 

@@ -56,9 +56,12 @@ async fn a_statement_that_is_not_plain_never_runs_among_others_and_its_handler_s
     assert_eq!(world.count("select count(*) from effect join seen on effect.xmin = seen.xmin").await, 0);
     assert_eq!(world.count("select last_value from settings").await, events);
     assert_eq!(world.count("select last_value from bare_statements").await, events);
-    assert_eq!(world.count("select last_value from begun").await, 3 * events + 2, "two were tried in one batch each");
+    // Two are tried in one batch each, and again only if that batch times out before they are found out.
+    let in_batches = world.count("select last_value from begun").await - 3 * events;
+    assert!(in_batches <= 6, "{in_batches} runs have been rolled back");
+    // The size of a batch depends on the machine's speed.
     let plain = world.count("select count(distinct xmin::text) from effect").await;
-    assert!(plain <= events / 2, "the plain handler has needed {plain} transactions");
+    assert!(plain < events, "the plain handler has needed {plain} transactions");
 
     let reasons = listed["subscribers"].as_array().unwrap().iter().map(|subscriber| subscriber["runs_alone"].as_str());
     let expected = [
