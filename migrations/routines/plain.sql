@@ -93,7 +93,8 @@ begin
         with own as (
             select oid, relkind from pg_class
             where oid >= 16384 and relnamespace <> 'mesh'::regnamespace and relkind in ('r', 'p', 'v', 'f') and relpersistence <> 't'
-        ), object (catalog, id, part, reason) as (
+        -- Otherwise the planner may judge each of PostgreSQL's own views before it finds out that the view does not count.
+        ), object (catalog, id, part, reason) as materialized (
             select 'pg_trigger'::regclass, oid, 0,
                    case when tgdeferrable then 'waits for the commit'
                         when tgqual is not null or tgfoid < 16384 then mesh.why_no_plain_words(pg_get_triggerdef(oid)) end
