@@ -153,6 +153,7 @@ end
 $$;
 
 -- The rows whose columns each have one of their values in `keys`. The fixed time zone lets rows of two servers be compared.
+-- JSON's null in a nullable column is written as `{"mesh.json": null}`, to tell it from SQL's.
 create or replace function mesh.select_rows(relation regclass, keys jsonb) returns table (content json, writer xid) language plpgsql stable strict
 set timezone = 'UTC' as $$
 declare
@@ -160,6 +161,8 @@ declare
     conditions text;
     missing    text;
     selected   integer;
+    json_nulls text;
+    as_json    text := 'to_json(t.*)';
 begin
     select string_agg(format('%I = any (array(select jsonb_array_elements_text($1 -> %L))::%s[])', name, name, format_type(atttypid, -1)),
                       ' and '),
@@ -169,7 +172,14 @@ begin
     if missing is not null then
         raise 'it has no column %', missing;
     end if;
-    return query execute format('select to_json(t.*), t.xmin from %s t where %s limit %s', relation, coalesce(conditions, 'true'), most + 1)
+    select string_agg(format('case when to_jsonb(t.%I) = %L then %L::jsonb else %L end',
+                             attname, 'null', jsonb_build_object(attname, '{"mesh.json": null}'::jsonb), '{}'), ' || ')
+    into json_nulls
+    from pg_attribute where attrelid = relation and atttypid in ('json'::regtype, 'jsonb'::regtype) and not attnotnull and not attisdropped;
+    if json_nulls is not null then
+        as_json := format('case when %1$s = ''{}'' then to_json(t.*) else (to_jsonb(t.*) || %1$s)::json end', json_nulls);
+    end if;
+    return query execute format('select %s, t.xmin from %s t where %s limit %s', as_json, relation, coalesce(conditions, 'true'), most + 1)
         using keys;
     get diagnostics selected = row_count;
     if selected > most then

@@ -7,25 +7,17 @@ use std::time::Duration;
 
 use anyhow::Context;
 use envelope::json::Json;
-use envelope::{RawMessage, Timestamp, headers};
 use replay::StoredEvent;
+use sandbox::diverted::{DIVERT, OutboxRow};
 use sandbox::start;
 use serde_json::Value;
 use sqlx::{AssertSqlSafe, Connection, PgConnection, SqlSafeStr, SqlStr};
-use time::OffsetDateTime;
 use uuid::Uuid;
 
 pub(crate) use layout::Layout;
 
-/// Diverts committed events from the outbox: the stream cannot be rewound, and would take the events of a second interleaving for
-/// duplicates. This connection bypasses triggers and foreign keys, so that it can put any rows back.
-const PREPARE: &str = "
-    create table mesh.diverted (like mesh.outbox);
-    create function mesh.divert() returns trigger language plpgsql security definer
-        as 'begin insert into mesh.diverted select new.*; return null; end';
-    create trigger divert before insert on mesh.outbox for each row execute function mesh.divert();
-    set session_replication_role = replica;
-    set jit = off";
+/// This connection bypasses triggers and foreign keys, so that it can put any rows back.
+const PREPARE: &str = "set session_replication_role = replica; set jit = off";
 
 const REFUSAL: &str = include_str!("database/refusal.sql");
 
@@ -86,11 +78,8 @@ struct Table {
 #[derive(sqlx::FromRow)]
 struct EventRow {
     is_scheduled: bool,
-    subject: String,
-    headers: String,
-    payload: Vec<u8>,
-    occurred_at: OffsetDateTime,
-    key_version: i64,
+    #[sqlx(flatten)]
+    event: OutboxRow,
     /// In seconds.
     due_in: Option<f64>,
 }
@@ -156,7 +145,7 @@ pub(crate) struct Database {
 impl Database {
     pub(crate) async fn open(url: &str) -> anyhow::Result<Self> {
         let mut connection = PgConnection::connect(url).await?;
-        for sql in [PREPARE, REFUSAL] {
+        for sql in [DIVERT, PREPARE, REFUSAL] {
             sqlx::raw_sql(sql).execute(&mut connection).await?;
         }
         let tables: Vec<Table> = sqlx::query_as(TABLES).fetch_all(&mut connection).await?;
@@ -290,12 +279,7 @@ impl Database {
     pub(crate) async fn take_events(&mut self) -> anyhow::Result<Outbox> {
         let mut events = Outbox::default();
         for row in sqlx::query_as::<_, EventRow>(EVENTS).fetch_all(&mut self.connection).await? {
-            let (mut all, time): (Vec<_>, _) =
-                (serde_json::from_str(&row.headers)?, Timestamp::from_offset(row.occurred_at));
-            all.push((headers::CE_TIME.to_owned(), time.to_string()));
-            all.push((headers::CE_SEQUENCE.to_owned(), format!("{:020}", row.key_version)));
-            let event =
-                StoredEvent::new(RawMessage { subject: row.subject, headers: all, body: row.payload }, 1, time)?;
+            let event = row.event.into_event(1)?;
             events.due_in.extend(row.due_in.map(Duration::from_secs_f64));
             if row.is_scheduled { &mut events.scheduled } else { &mut events.published }.push(event);
         }

@@ -115,6 +115,8 @@ impl Interleaving {
             sections.calls = self.calls.iter().filter(|(it, _)| it == service).map(|(_, call)| call.clone()).collect();
             flow.states.extend(sections.into_state().map(|state| (service.clone(), state)));
         }
+        // They are those of the captured order.
+        flow.set_writes(&replay::writes::WritesByStart::new());
         Ok(flow)
     }
 }

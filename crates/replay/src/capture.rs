@@ -152,6 +152,8 @@ impl Header {
     pub const BY_CAPTURE: &str = "meshctl capture";
     /// The entry of [`builds`](Self::builds) in a file whose results come from a sandbox.
     pub const BY_REPLAY: &str = "meshctl replay";
+    /// The entry of [`builds`](Self::builds) in a file that has the rows which its flows need from a dump.
+    pub const BY_STANDALONE: &str = "meshctl replay --standalone";
 
     /// Notes that `command` of this release has written the file.
     pub fn add_writer(&mut self, command: &str) {

@@ -7,8 +7,9 @@ use serde::Serialize;
 use serde_json::Value;
 use uuid::Uuid;
 
+use crate::clock::{Clock, Drift};
 use crate::silent::SilentRequest;
-use crate::{Delivery, Ending, Flow, Header, Replayed, Services, StoredEvent};
+use crate::{Delivery, Ending, Flow, Header, Replayed, Services, StoredEvent, varying};
 
 /// One difference between a capture and its replay.
 #[derive(Debug, Clone, PartialEq, Serialize)]
@@ -23,6 +24,7 @@ pub struct Difference {
     /// The id of that event.
     pub event_id: Uuid,
     /// `type`, `key`, `cause`, `data` or a path below it, `delivery`, or `request` for one that had published nothing.
+    /// For what a step has written, it is `rows.<table>` or a path below that.
     pub field: String,
     /// The captured value; null for none. A long number is rounded here, and exact in the text and the JSON of a report.
     #[serde(skip)]
@@ -37,6 +39,37 @@ pub struct Difference {
     /// Why a request or timer could not be redone.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
+    /// Whether the values are dates that another time zone or the calendar could have moved apart.
+    #[serde(skip)]
+    pub may_be_the_clock: bool,
+}
+
+impl Difference {
+    /// Begins the field of a difference in the rows that a step has written.
+    pub const ROWS: &str = "rows.";
+
+    /// A difference at `path` in the rows that `handler` has written for the occurrence `event`, which one of `flows` has.
+    pub fn in_rows(
+        flows: [&Flow; 2],
+        (service, handler, event): (&str, &str, Uuid),
+        path: &str,
+        [old, new]: [Json; 2],
+    ) -> Self {
+        let known = flows.iter().flat_map(|flow| &flow.events).find(|it| it.occurrence() == event);
+        Self {
+            service: service.to_owned(),
+            subscriber: handler.to_owned(),
+            event: known.map_or_else(|| "(none)".to_owned(), |event| event.metadata().event_type.to_string()),
+            event_id: known.map_or(event, StoredEvent::id),
+            field: format!("{}{path}", Self::ROWS),
+            captured: rounded(&old),
+            replayed: rounded(&new),
+            exact_captured: old,
+            exact_replayed: new,
+            error: None,
+            may_be_the_clock: false,
+        }
+    }
 }
 
 /// Sorts differences: by the step of the replay, and within one a failure before what follows from it.
@@ -65,6 +98,7 @@ fn events(captured: &Flow, replayed: &Replayed) -> Vec<(Rank, Difference)> {
         exact_captured: captured,
         exact_replayed: now,
         error: replayed.not_redone.get(&event.id()).cloned(),
+        may_be_the_clock: false,
     };
     let type_of = |event: &StoredEvent| Json::String(event.metadata().event_type.to_string());
     let (mut found, varying) = (Vec::new(), captured.notes().varying);
@@ -73,8 +107,13 @@ fn events(captured: &Flow, replayed: &Replayed) -> Vec<(Rank, Difference)> {
         let difference = match captured.event(new.id()) {
             None => Some(of(new, ("type".to_owned(), Json::Null, type_of(new)))),
             // The replay knows the event's emitter even when a plain log does not.
-            Some(old) => changed_field((captured, old), (&replayed.flow, new), &varying)
-                .map(|change| Difference { subscriber: new.emitter().to_owned(), ..of(old, change) }),
+            Some(old) => {
+                first_change((captured, old), (&replayed.flow, new), &varying).map(|(drift, change)| Difference {
+                    subscriber: new.emitter().to_owned(),
+                    may_be_the_clock: drift == Drift::Possible,
+                    ..of(old, change)
+                })
+            }
         };
         found.extend(difference.map(|difference| (rank, difference)));
     }
@@ -104,6 +143,7 @@ fn refusal(replayed: &Replayed, request: &SilentRequest, why: &str) -> (Rank, Di
         exact_captured: Json::String("accepted".to_owned()),
         exact_replayed: Json::String(why.to_owned()),
         error: None,
+        may_be_the_clock: false,
     };
     ((step, 0), difference)
 }
@@ -113,43 +153,84 @@ fn step_of(replayed: &Replayed, service: &str, name: &str, event: Uuid) -> Optio
     turns.find(|turn| turn.event == event && turn.service == service && turn.name == name).map(|turn| turn.position)
 }
 
-/// The first field in which two events of one id differ, and both values. Of a `varying` field it only counts whether it is there.
-pub(crate) fn changed_field(
+/// The first field in which two events of one id differ, and which the clock explains least.
+fn first_change(
     old: (&Flow, &StoredEvent),
     new: (&Flow, &StoredEvent),
     varying: &BTreeSet<String>,
-) -> Option<Change> {
-    changes(old, new).into_iter().find(|change| changed_value(old.1, change).is_none_or(|it| !varying.contains(&it)))
+) -> Option<(Drift, Change)> {
+    let clock = Clock::new(old.0.events.iter().map(StoredEvent::stored_at), new.1.stored_at());
+    let drift = |change: &Change| match name_of_value(old.1, change) {
+        Some(_) => clock.drift(&change.1.to_string(), &change.2.to_string()),
+        None => Drift::Unrelated,
+    };
+    let changes = stable_changes(old, new, varying).into_iter().map(|change| (drift(&change), change));
+    changes.filter(|(drift, _)| *drift != Drift::Explained).min_by_key(|(drift, _)| *drift)
 }
 
-/// The fields to which two runs of a flow have given different values, in the events of the services that `counts` accepts.
+/// The fields in which two events of one id differ. Of a `varying` field it only counts whether it is there.
+pub(crate) fn stable_changes(
+    old: (&Flow, &StoredEvent),
+    new: (&Flow, &StoredEvent),
+    varying: &BTreeSet<String>,
+) -> Vec<Change> {
+    let mut changes = changes(old, new, varying);
+    changes.retain(|change| name_of_value(old.1, change).is_none_or(|name| !varying.contains(&name)));
+    changes
+}
+
+/// The fields to which two runs of a flow have given different values or another order, in the events of the services that
+/// `counts` accepts.
 pub fn varying_fields(one: &Flow, other: &Flow, counts: impl Fn(&str) -> bool) -> BTreeSet<String> {
-    let mut varying = BTreeSet::new();
+    let mut found = BTreeSet::new();
     for event in one.events.iter().filter(|event| counts(event.service())) {
         let is_alike = |again: &&StoredEvent| again.metadata().event_type == event.metadata().event_type;
-        if let Some(again) = other.event(event.id()).filter(is_alike) {
-            varying.extend(changes((one, event), (other, again)).iter().filter_map(|it| changed_value(event, it)));
+        let Some(again) = other.event(event.id()).filter(is_alike) else { continue };
+        varying::learn(&name_of_body(event), &body_of(event), &body_of(again), &mut found);
+        let rest = changes((one, event), (other, again), &found);
+        found.extend(rest.iter().filter_map(|change| name_of_value(event, change)));
+    }
+    found
+}
+
+/// The name and the captured text of each varying value that the replay has made anew.
+pub(crate) fn redrawn_values<'a>(captured: &'a Flow, replayed: &Flow) -> Vec<(&'a StoredEvent, String, String)> {
+    let (mut redrawn, varying) = (Vec::new(), captured.notes().varying);
+    for old in &captured.events {
+        let Some(new) = replayed.event(old.id()) else { continue };
+        for change in changes((captured, old), (replayed, new), &varying) {
+            if let Some(name) = name_of_value(old, &change).filter(|name| varying.contains(name)) {
+                redrawn.push((old, name, change.1.as_str().map_or_else(|| change.1.to_string(), str::to_owned)));
+            }
         }
     }
-    varying
+    redrawn
 }
 
 /// Names a field of the body, or the key, that has a plain value on both sides. The items of a list share one name.
-fn changed_value(event: &StoredEvent, (path, old, new): &Change) -> Option<String> {
-    let is_plain = |json: &Json| matches!(json, Json::Bool(_) | Json::Number(_) | Json::String(_));
+fn name_of_value(event: &StoredEvent, (path, old, new): &Change) -> Option<String> {
     let without_indices = Vec::from_iter(path.split(['[', ']']).step_by(2)).join("[]");
-    ((path == "key" || path.starts_with("data.")) && is_plain(old) && is_plain(new))
+    ((path == "key" || path.starts_with("data.")) && varying::is_plain(old) && varying::is_plain(new))
         .then(|| format!("{} {without_indices}", event.metadata().event_type))
 }
 
-/// All fields in which two events of one id differ.
-fn changes(old: (&Flow, &StoredEvent), new: (&Flow, &StoredEvent)) -> Vec<Change> {
+fn name_of_body(event: &StoredEvent) -> String {
+    format!("{} data", event.metadata().event_type)
+}
+
+fn body_of(event: &StoredEvent) -> Json {
+    let body = &event.raw().body;
+    Json::parse(body).unwrap_or_else(|_| Json::String(String::from_utf8_lossy(body).into_owned()))
+}
+
+/// All fields in which two events of one id differ, once the lists of a `varying` order are sorted.
+fn changes(old: (&Flow, &StoredEvent), new: (&Flow, &StoredEvent), varying: &BTreeSet<String>) -> Vec<Change> {
     let compared = |(flow, event): (&Flow, &StoredEvent)| {
-        let (metadata, body) = (event.metadata(), &event.raw().body);
+        let metadata = event.metadata();
         // Whichever dual-published version of the cause was delivered, it is the same cause.
         let cause = flow.cause_of(event).map(StoredEvent::occurrence).or(metadata.causation_id);
         let cause = cause.map_or(Json::Null, |id| Json::String(id.to_string()));
-        let data = Json::parse(body).unwrap_or_else(|_| Json::String(String::from_utf8_lossy(body).into_owned()));
+        let data = varying::sorted(&name_of_body(event), &body_of(event), varying);
         [Json::String(metadata.event_type.to_string()), Json::String(metadata.key.clone()), cause, data]
     };
     let (old, new) = (compared(old), compared(new));
@@ -225,6 +306,7 @@ fn deliveries(
             exact_captured: before,
             exact_replayed: after,
             error: None,
+            may_be_the_clock: false,
         };
         Some(((step, if is_failure { 0 } else { 2 }), difference))
     };
@@ -241,9 +323,16 @@ fn ends_alike(old: &Delivery, new: &Delivery) -> bool {
 }
 
 /// Compares two errors without their words that have digits: times, ports and process ids differ from run to run.
+/// An error that a service of 0.5.0 has recorded may end with its cause twice.
 pub fn is_same_error(one: &str, other: &str) -> bool {
-    let is_plain = |word: &&str| !word.contains(|letter: char| letter.is_ascii_digit());
-    one.split_whitespace().filter(is_plain).eq(other.split_whitespace().filter(is_plain))
+    fn words(error: &str) -> Vec<&str> {
+        let plain = error.split_whitespace().filter(|word| !word.contains(|letter: char| letter.is_ascii_digit()));
+        plain.map(|word| word.trim_end_matches(':')).collect()
+    }
+    fn extends<'a>(long: &[&'a str], short: &[&'a str]) -> bool {
+        long.strip_prefix(short).is_some_and(|rest| short.ends_with(rest))
+    }
+    extends(&words(one), &words(other)) || extends(&words(other), &words(one))
 }
 
 #[cfg(test)]
@@ -273,6 +362,49 @@ mod tests {
             let replayed = Replayed { flow: flow(body), ..Replayed::default() };
             let differences = super::compare(&captured, None, &replayed, &Services::new());
             assert_eq!(differences.first().map(|it| it.field.as_str()), differs);
+        }
+    }
+
+    #[test]
+    fn a_list_in_a_varying_order_is_compared_without_it() {
+        let flow = |lines: [(&str, u32, u32); 2]| {
+            let lines = lines.map(|(sku, cents, id)| serde_json::json!({ "a": id, "cents": cents, "sku": sku }));
+            let body = serde_json::json!({ "lines": lines, "steps": [1, 2] }).to_string();
+            Flow { events: vec![event(1, "shop.packed", "pack", None, &body)], ..Flow::default() }
+        };
+        let mut captured = flow([("mug", 900, 1), ("pen", 200, 2)]);
+        let varying = super::varying_fields(&captured, &flow([("pen", 200, 3), ("mug", 900, 4)]), |_| true);
+        assert_eq!(
+            Vec::from_iter(&varying),
+            ["shop.packed.v1 data.lines in any order", "shop.packed.v1 data.lines[].a"]
+        );
+        captured.set_notes(&Notes { varying, ..Notes::default() });
+        for (lines, is_same) in [
+            ([("pen", 200, 9), ("mug", 900, 5)], true),
+            ([("pen", 400, 9), ("mug", 1800, 5)], false),
+            ([("pen", 900, 9), ("mug", 200, 5)], false),
+            ([("mug", 900, 9), ("mug", 900, 5)], false),
+        ] {
+            let replayed = Replayed { flow: flow(lines), ..Replayed::default() };
+            assert_eq!(super::compare(&captured, None, &replayed, &Services::new()).is_empty(), is_same, "{lines:?}");
+        }
+    }
+
+    #[test]
+    fn todays_date_is_no_difference_and_hides_none() {
+        let captured =
+            Flow { events: vec![event(1, "a.b", "c", None, r#"{"due":"2026-02-14","n":1}"#)], ..Flow::default() };
+        let a_week_later = envelope::Timestamp::from_rfc3339("2026-02-07T09:30:00Z").unwrap();
+        for (body, difference) in [
+            (r#"{"due":"2026-02-21","n":1}"#, None),
+            (r#"{"due":"2026-02-22","n":1}"#, Some(("data.due", true))),
+            (r#"{"due":"2026-02-22","n":2}"#, Some(("data.n", false))),
+            (r#"{"due":"2026-03-09","n":1}"#, Some(("data.due", false))),
+        ] {
+            let new = crate::StoredEvent::new(event(1, "a.b", "c", None, body).raw().clone(), 1, a_week_later).unwrap();
+            let replayed = Replayed { flow: Flow { events: vec![new], ..Flow::default() }, ..Replayed::default() };
+            let differences = super::compare(&captured, None, &replayed, &Services::new());
+            assert_eq!(differences.first().map(|it| (it.field.as_str(), it.may_be_the_clock)), difference);
         }
     }
 

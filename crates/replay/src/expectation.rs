@@ -11,7 +11,7 @@ impl Replayed {
         let Flow { events, mut deliveries, mut turns, .. } = self.flow;
         let varying = captured.notes().varying;
         let is_same = |old: &&StoredEvent, new: &StoredEvent| {
-            crate::compare::changed_field((captured, old), (captured, new), &varying).is_none()
+            crate::compare::stable_changes((captured, old), (captured, new), &varying).is_empty()
         };
         let keep = |new: StoredEvent| captured.event(new.id()).filter(|old| is_same(old, &new)).cloned().unwrap_or(new);
         let events: Vec<StoredEvent> = events.into_iter().map(keep).collect();

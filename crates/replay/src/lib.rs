@@ -9,6 +9,7 @@
 
 pub mod builds;
 mod capture;
+pub mod clock;
 mod compare;
 pub mod erasure;
 mod escape;
@@ -27,6 +28,8 @@ mod run;
 pub mod secrets;
 pub mod silent;
 pub mod state;
+mod varying;
+pub mod writes;
 
 pub use capture::{Capture, Delivery, Ending, Flow, Gap, GapCause, Header, Turn};
 pub use compare::{Difference, compare, is_same_error, varying_fields};
@@ -34,7 +37,7 @@ pub use event::StoredEvent;
 pub use missing::Missing;
 pub use notes::{FailedDelivery, Notes};
 pub use order::{publishing_turn, turns};
-pub use pseudonyms::Pseudonyms;
+pub use pseudonyms::{Pseudonyms, StandIns};
 pub use report::{FlowReport, Row};
 pub use run::{Mutations, Options, Replayed, RunError, Sandbox, Services, import, inputs, run};
 

@@ -2,6 +2,7 @@
 
 use serde::Serialize;
 
+use crate::compare::redrawn_values;
 use crate::protocol::NO_CALL_RESULT;
 use crate::{Difference, Flow, GapCause, Header, Services};
 
@@ -19,6 +20,20 @@ impl Missing {
     /// Both texts are phrases that follow a label in the report.
     pub fn new(what: impl Into<String>, remedy: impl Into<String>) -> Self {
         Self { what: what.into(), remedy: remedy.into() }
+    }
+
+    /// Finds a value that a handler draws at random, and that a later request of the flow carries. In a replay, that request asks
+    /// for something that does not exist.
+    pub fn random_id(captured: &Flow, replayed: &Flow) -> Option<Self> {
+        let requests = Vec::from_iter(captured.states.keys().flat_map(|service| captured.sections(service).requests));
+        let is_carried = |id: &str| {
+            let has_word = |text: String| text.split(['"', ':', ',', '[', ']', '}']).any(|word| word == id);
+            requests.iter().any(|request| has_word(request.to_string()))
+        };
+        let (event, name, id) = redrawn_values(captured, replayed).into_iter().find(|(.., id)| is_carried(id))?;
+        let handler = format!("{}/{}", event.service(), event.emitter());
+        let what = format!("a way to draw the random id {id} again ({name}), which a later request carries");
+        Some(Self::new(what, format!("let {handler} take that id from `tx.derive_id`, and capture a new flow")))
     }
 
     /// Finds what the file itself shows to be missing. Only a sandbox can see which tables a step has read.
@@ -66,5 +81,26 @@ impl Difference {
     /// Whether a delivery has failed only because the capture has no result for its outside call.
     pub fn lacks_call_result(&self) -> bool {
         self.field == "delivery" && self.replayed.as_str().is_some_and(|ending| ending.contains(NO_CALL_RESULT))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::Notes;
+    use crate::samples::event;
+
+    #[test]
+    fn a_random_id_is_named_only_if_a_request_carries_it() {
+        let flow = |body| Flow { events: vec![event(1, "shop.placed", "place", None, body)], ..Flow::default() };
+        let (mut captured, replayed) = (flow(r#"{"id":"k3x-9q"}"#), flow(r#"{"id":"p0w-2z"}"#));
+        captured
+            .set_notes(&Notes { varying: crate::varying_fields(&captured, &replayed, |_| true), ..Notes::default() });
+        assert_eq!(Missing::random_id(&captured, &replayed), None);
+        captured.states.insert("shop".to_owned(), json!({ "mesh.requests": [{ "mesh.path": { "id": "k3x-9q" } }] }));
+        let Missing { what, remedy } = Missing::random_id(&captured, &replayed).unwrap();
+        assert!(what.contains("random id k3x-9q") && remedy.contains("shop/place"), "{what}: {remedy}");
     }
 }

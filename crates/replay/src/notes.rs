@@ -26,9 +26,17 @@ pub struct Notes {
     /// The services with which a replay has given the expected result, each with the files that filled its database.
     #[serde(rename = "mesh.reproduced", skip_serializing_if = "BTreeSet::is_empty")]
     pub reproduced: BTreeSet<String>,
-    /// The fields in which two runs of one build differ, as `<event type> <path>`. Their values are not compared.
+    /// The fields in which two runs of one build differ, as `<event type> <path>`. Their values are not compared, or
+    /// only the order of a list is not.
     #[serde(rename = "mesh.varying", skip_serializing_if = "BTreeSet::is_empty")]
     pub varying: BTreeSet<String>,
+    /// The rows of a dump that a file which stands alone has needed, each as its table and a digest of its key. The next such file
+    /// keeps them, so that it still shows a failure after its fix.
+    #[serde(rename = "mesh.needed_rows", skip_serializing_if = "BTreeSet::is_empty")]
+    pub needed_rows: BTreeSet<String>,
+    /// The real values that such a file has needed.
+    #[serde(rename = "mesh.needed_values", skip_serializing_if = "BTreeSet::is_empty")]
+    pub needed_values: BTreeSet<String>,
 }
 
 /// A delivery that has become a dead letter.

@@ -189,7 +189,7 @@ fn is_boundary(text: &str, at: usize) -> bool {
 }
 
 /// Whether a value reads like `shipping` or `address_line2`, and not like an id, an address or a full name.
-fn could_name_a_field(value: &str) -> bool {
+pub(crate) fn could_name_a_field(value: &str) -> bool {
     value.chars().all(|c| c.is_alphanumeric() || "_-".contains(c))
         && value.chars().filter(char::is_ascii_digit).count() <= 2
 }

@@ -4,21 +4,24 @@
 //! and a broken body, which is what a dead letter often holds, loses its personal values too.
 
 mod rewrite;
+mod shape;
+mod stand_ins;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use envelope::{Metadata, ids};
 use hmac::{Hmac, KeyInit, Mac};
-use serde_json::Value;
 use sha2::Sha256;
 use uuid::Uuid;
 
 use crate::personal::tokens::{self, Kind};
 use crate::personal::{DISTINCTIVE_BYTES, PersonalValues, Scope};
-use crate::state::Sections;
 use crate::{Flow, StoredEvent, state};
 use rewrite::Rewriter;
+pub use stand_ins::StandIns;
+
+/// How often a value is drawn again because it is taken.
+const DRAWS_MAX: usize = 50;
 
 /// The pseudonyms of one capture: equal values get equal pseudonyms. The key is not stored, so a guessed value cannot be tested
 /// against them.
@@ -45,35 +48,9 @@ impl Pseudonyms {
         if self.fields.is_empty() {
             return Ok(());
         }
-        let is_linked = flow.is_started_by_another();
-        let (rewriter, mut occurrences) = (self.rewriter(flow), BTreeMap::new());
-        for event in &mut flow.events {
-            let rewritten = rewriter.event(event)?;
-            occurrences.insert(event.occurrence(), rewritten.occurrence());
-            *event = rewritten;
-        }
-        for held in flow.states.values_mut() {
-            let mut sections = Sections::of(Some(rewriter.state(held, Scope::Text)?));
-            // A request or a row may hold a personal value of an event under another name, and has to match it however short it is.
-            let Sections { requests, tables, .. } = Sections::of(Some(held.take()));
-            let whole =
-                |items: &[Value]| items.iter().map(|item| rewriter.state(item, Scope::Key)).collect::<Result<_, _>>();
-            (sections.requests, sections.tables) = (whole(&requests)?, whole(&tables)?);
-            *held = sections.into_state().unwrap_or_default();
-        }
-        for error in flow.deliveries.iter_mut().filter_map(|delivery| delivery.error.as_mut()) {
-            *error = rewriter.text(error, Scope::Text);
-        }
-        // Another producer may have made an event's id from a personal value.
-        let of_turns = flow.turns.iter_mut().map(|turn| &mut turn.event);
-        for id in flow.deliveries.iter_mut().map(|delivery| &mut delivery.event).chain(of_turns) {
-            *id = occurrences.get(&*id).copied().unwrap_or(*id);
-        }
-        flow.id = match flow.events.first().map(StoredEvent::metadata) {
-            Some(first) if is_linked => first.flow_of_key(),
-            first => first.map_or(flow.id, |first| first.correlation_id),
-        };
-        Ok(())
+        let values = self.values_in(&documents(flow));
+        let pseudonyms = values.iter().map(|value| (value.clone(), self.of(value))).collect();
+        self.rewriter(flow, pseudonyms).flow(flow)
     }
 
     /// Whether [`Pseudonyms::apply`] will leave a personal value, because it is also a name in an object and reads like that
@@ -93,9 +70,10 @@ impl Pseudonyms {
         values
     }
 
-    fn rewriter(&self, flow: &Flow) -> Rewriter<'_> {
-        let values = self.values_in(&documents(flow));
-        let pseudonyms: BTreeMap<_, _> = values.iter().map(|value| (value.clone(), self.of(value))).collect();
+    /// Replaces the values that are the keys of `pseudonyms`, and the ids of the flows that start from them.
+    fn rewriter(&self, flow: &Flow, pseudonyms: BTreeMap<String, String>) -> Rewriter<'_> {
+        let mut values = PersonalValues::new(DISTINCTIVE_BYTES);
+        pseudonyms.keys().for_each(|value| values.insert(value));
         let mut rewriter = Rewriter { fields: &self.fields, values, pseudonyms: pseudonyms.clone() };
         // The key of another producer may be in an extension, with a hash of it in its place.
         let metadata = flow.events.iter().map(StoredEvent::metadata);
@@ -114,41 +92,19 @@ impl Pseudonyms {
         rewriter
     }
 
-    /// A UUID, an IP address, a date and a number keep their type. Anything else keeps its length, its punctuation and the kind
-    /// of each character, so that it passes the usual formats and patterns of a schema.
+    /// Another value of the same [shape](shape::like).
     pub(crate) fn of(&self, value: &str) -> String {
-        if let Some(id) = Uuid::try_parse(value).ok().filter(|_| value.len() == 36) {
-            let mut noise = self.noise(id.as_bytes());
-            let bytes = std::array::from_fn(|_| noise.next().unwrap_or_default());
-            return uuid::Builder::from_random_bytes(bytes).into_uuid().to_string();
-        }
-        let mut noise = self.noise(value.as_bytes());
-        if let Some(address) = other_address(value, &mut noise) {
-            return address;
-        }
-        let mut below = |bound: u8| noise.next().unwrap_or_default() % bound;
-        if begins_with_a_date(value) {
-            let time = if value.len() > 10 { "T00:00:00Z" } else { "" };
-            return format!("19{:02}-{:02}-{:02}{time}", below(100), 1 + below(12), 1 + below(28));
-        }
-        // A number keeps its exponent. It begins with 1 to 8: JSON forbids a 0, and a 9 may exceed the profile's integers.
-        let is_number = tokens::is_number(value.as_bytes());
-        let first_digit = is_number.then(|| usize::from(value.starts_with('-')));
-        let exponent = value.find(['e', 'E']).filter(|_| is_number).unwrap_or(value.len());
-        let replace = |(at, c): (usize, char)| match c {
-            _ if at >= exponent => c,
-            _ if Some(at) == first_digit => char::from(b'1' + below(8)),
-            _ if c.is_numeric() => char::from(b'0' + below(10)),
-            _ if c.is_uppercase() => char::from(b'A' + below(26)),
-            _ if c.is_alphabetic() => char::from(b'a' + below(26)),
-            _ => c,
-        };
-        value.char_indices().map(replace).collect()
+        let mut noise = self.noise(value);
+        // A short value can draw itself, and one of mere punctuation always does.
+        let mut draws = (0..DRAWS_MAX).map(|_| shape::like(value, &mut noise));
+        draws.find(|drawn| drawn != value).unwrap_or_else(|| value.to_owned())
     }
 
-    /// Endless bytes that follow from the key and the value.
-    fn noise(&self, value: &[u8]) -> impl Iterator<Item = u8> + use<> {
-        let seeded = Hmac::<Sha256>::new(&self.key.into()).chain_update(value);
+    /// Endless bytes that follow from the key and the value. Both spellings of a UUID get the same.
+    fn noise(&self, value: &str) -> impl Iterator<Item = u8> + use<> {
+        let id = Uuid::try_parse(value).ok().filter(|_| value.len() == 36);
+        let bytes = id.as_ref().map_or(value.as_bytes(), |id| id.as_bytes().as_slice());
+        let seeded = Hmac::<Sha256>::new(&self.key.into()).chain_update(bytes);
         (0_u32..)
             .flat_map(move |block| seeded.clone().chain_update(block.to_be_bytes()).finalize().into_bytes().to_vec())
     }
@@ -164,24 +120,6 @@ impl std::fmt::Debug for Pseudonyms {
 fn documents(flow: &Flow) -> Vec<Vec<u8>> {
     let states = flow.states.values().map(|held| state::to_json(held).to_string().into_bytes());
     flow.events.iter().map(|event| event.raw().body.clone()).chain(states).collect()
-}
-
-/// A private address in place of an IP address. With a prefix length it is that of a network, which the type `cidr` requires.
-fn other_address(value: &str, noise: &mut impl Iterator<Item = u8>) -> Option<String> {
-    let (address, prefix) = value.split_once('/').map_or((value, None), |(address, prefix)| (address, Some(prefix)));
-    let address: IpAddr = address.parse().ok()?;
-    let length = prefix.map_or(Some(128), |prefix| prefix.parse::<u32>().ok())?;
-    let mut bytes: [u8; 16] = std::array::from_fn(|_| noise.next().unwrap_or_default());
-    bytes[0] = if address.is_ipv4() { 10 } else { 0xfd };
-    let bits = u128::from_be_bytes(bytes) & !u128::MAX.checked_shr(length).unwrap_or(0);
-    let other: IpAddr =
-        if address.is_ipv4() { Ipv4Addr::from((bits >> 96) as u32).into() } else { Ipv6Addr::from(bits).into() };
-    Some(prefix.map_or_else(|| other.to_string(), |prefix| format!("{other}/{prefix}")))
-}
-
-fn begins_with_a_date(value: &str) -> bool {
-    let fits = |(byte, form): (u8, u8)| if form == b'0' { byte.is_ascii_digit() } else { byte == form };
-    value.len() >= 10 && value.bytes().zip(*b"0000-00-00T").all(fits)
 }
 
 #[cfg(test)]

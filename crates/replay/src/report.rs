@@ -31,6 +31,8 @@ pub struct FlowReport {
     pub reproduced: bool,
     /// The fields whose values were not compared, because they differ from run to run.
     pub varying: Vec<String>,
+    /// Whether a service has a database, and the file does not say what the flow writes there.
+    pub only_events: bool,
     /// Sentences that say how far the result can be trusted.
     pub remarks: Vec<String>,
     /// The captured timeline.
@@ -70,6 +72,7 @@ impl FlowReport {
             missing: Vec::from_iter(missing),
             reproduced: differences.is_empty(),
             varying: Vec::from_iter(captured.notes().varying),
+            only_events: false,
             remarks: requests_that_lack_a_secret(captured, replayed),
             differences,
             captured: rows(captured),
@@ -77,6 +80,13 @@ impl FlowReport {
             captured_state: None,
             replayed_state: None,
         }
+    }
+
+    /// Adds differences in the rows that the steps have written. They follow those of the events, which usually explain them.
+    pub fn add_differences(&mut self, in_rows: Vec<Difference>) {
+        self.differences.extend(in_rows);
+        self.same = self.differences.is_empty();
+        self.reproduced = self.same;
     }
 
     /// Both timelines, each event on one line with its counterpart.
@@ -167,6 +177,7 @@ impl Difference {
         let absent = match self.field.as_str() {
             "type" => "(not published)",
             "delivery" => "(not delivered)",
+            field if field.starts_with(Self::ROWS) => "(not written)",
             _ => "(absent)",
         };
         [&self.exact_captured, &self.exact_replayed].map(|value| match value {

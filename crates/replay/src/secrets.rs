@@ -57,8 +57,6 @@ impl Secrets {
         let replace = |name: &str, text: &str| match text {
             _ if is_password(name) => REDACTED.to_owned(),
             _ if bodies.iter().any(|body| has_string(body, text)) => text.to_owned(),
-            // The form of a `bytea`.
-            _ if text.starts_with("\\x") => pseudonyms.of(text).replace('\\', ""),
             _ => pseudonyms.of(text),
         };
         for state in flow.states.values_mut() {

@@ -10,7 +10,7 @@ use sqlx::{AssertSqlSafe, PgConnection, SqlSafeStr, SqlStr};
 pub use comparer::{Comparer, Row, is_within, plain_number};
 
 /// Follows the path of a null. Of an unstable value it thus still counts whether it is null.
-const IS_NULL: &str = " is null";
+pub(crate) const IS_NULL: &str = " is null";
 
 /// The query that reads the service's own tables and its sagas. Generated columns follow from the others.
 const SELECT_ALL: &str = r"
@@ -89,16 +89,21 @@ impl Rows {
     }
 
     fn flattened(&self, table: &str) -> Vec<Row> {
-        let cell = |(path, value): (String, Json)| {
-            let path = path.trim_start_matches('/').replace('/', ".");
-            match value {
-                Json::Null => (path + IS_NULL, String::new()),
-                Json::Number(literal) => (path, plain_number(&literal).to_owned()),
-                other => (path, other.to_string()),
-            }
-        };
-        self.0.get(table).into_iter().flatten().map(|row| leaves(row).into_iter().map(cell).collect()).collect()
+        self.0.get(table).into_iter().flatten().map(flatten).collect()
     }
+}
+
+/// The values of a row by their paths.
+pub(crate) fn flatten(row: &Json) -> Row {
+    let cell = |(path, value): (String, Json)| {
+        let path = path.trim_start_matches('/').replace('/', ".");
+        match value {
+            Json::Null => (path + IS_NULL, String::new()),
+            Json::Number(literal) => (path, plain_number(&literal).to_owned()),
+            other => (path, other.to_string()),
+        }
+    };
+    leaves(row).into_iter().map(cell).collect()
 }
 
 impl Unstable {

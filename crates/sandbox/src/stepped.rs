@@ -108,6 +108,16 @@ impl SteppedMesh {
         }
     }
 
+    /// Replaces the process that has a service's own code, and with it all that the service has cached.
+    pub(crate) async fn restart(&mut self, service: &str) -> anyhow::Result<()> {
+        let Some(program) = self.companions.iter().find(|it| it.service() == service && !it.plan().is_relay) else {
+            return self.ask_and_kill(service, Request::Describe, Duration::ZERO).await;
+        };
+        program.process().kill9().await;
+        program.restart()?;
+        program.ready(&crate::replica::probes()?).await
+    }
+
     async fn request(&self, service: &str, request: &Request) -> anyhow::Result<Reply> {
         let body = async_nats::Request::new().payload(serde_json::to_vec(request)?.into()).timeout(Some(STEP_WITHIN));
         let reply = self.operator.client.send_request(Endpoint::Replay.subject(service), body).await?;

@@ -189,7 +189,7 @@ fn note_incident(flow: &mut Flow, wanted: &Wanted) {
 }
 
 /// Generates the random key for one capture's pseudonyms.
-fn secret() -> anyhow::Result<[u8; 32]> {
+pub(crate) fn secret() -> anyhow::Result<[u8; 32]> {
     let mut secret = [0; 32];
     let read = std::fs::File::open("/dev/urandom").and_then(|mut random| random.read_exact(&mut secret));
     read.map(|()| secret).context("cannot generate a key for the pseudonyms")

@@ -5,6 +5,8 @@ mod against;
 mod file;
 mod reads;
 mod report;
+mod rows;
+mod standalone;
 mod summary;
 mod update;
 mod usage;
@@ -27,19 +29,21 @@ use project::{Program, Project, programs};
 use replay::{Mutations, Options};
 use sandbox::contracts::{Contracts, Findings};
 use sandbox::dump::Dump;
-use sandbox::errors::did_not_start;
+use sandbox::errors::{did_not_start, exit_on_signal};
 use sandbox::judge::Judge;
 use sandbox::load::Load;
+use sandbox::network::Isolation;
 use sandbox::servers::Servers;
 use sandbox::source::Source;
 use sandbox::stepped::SteppedMesh;
 
 use against::Comparison;
-use file::FileReplay;
+use file::{FileReplay, LastRun};
 use report::FileReport;
 pub(crate) use report::Report;
+use standalone::Target;
 use summary::Markdown;
-use verdict::{Baseline, Code, Evidence};
+use verdict::{Baseline, Code, Evidence, Purpose};
 use written::{baseline, written};
 
 /// The end of `replay --help`: its notes, and the exit codes.
@@ -56,6 +60,7 @@ Exit codes:
 
 /// The arguments of `replay`.
 #[derive(Debug, Clone, Default, Args)]
+#[command(group = clap::ArgGroup::new("rows").multiple(true).args(["from", "load"]))]
 pub(crate) struct Replay {
     /// Captures, or plain event logs: the output of `flows tail --json`, or CloudEvents in JSON
     #[arg(value_name = "FILE", required = true)]
@@ -90,6 +95,12 @@ pub(crate) struct Replay {
     /// Write the replay's results into the file, as the new expected results
     #[arg(long, conflicts_with_all = ["mutate", "times", "service"])]
     update: bool,
+    /// Write a copy that needs no dump: with the few rows that the flows need, and stand-ins for the values that they do not
+    #[arg(long, value_name = "FILE", requires = "rows", conflicts_with_all = ["dry", "mutate", "times", "keep", "service", "markdown", "against"])]
+    standalone: Option<PathBuf>,
+    /// Do not ask before real values are written into that copy
+    #[arg(long, requires = "standalone")]
+    yes: bool,
     /// Print only the summary of the differences, as Markdown for a pull request
     #[arg(long, conflicts_with_all = ["dry", "mutate", "keep"])]
     markdown: bool,
@@ -100,7 +111,12 @@ pub(crate) struct Replay {
     #[arg(long)]
     no_build: bool,
     #[command(flatten)]
+    network: Isolation,
+    #[command(flatten)]
     with: With,
+    /// Whether the file is deleted after the replay, so that nothing is worth noting in it.
+    #[arg(skip)]
+    is_temporary: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -128,11 +144,13 @@ impl Replay {
         }
         let project = self.with.project(selection.project_dir())?;
         let mut signals = Signals::new()?;
+        let exit = exit_on_signal()?;
         let (mut report, kept) = tokio::select! {
             replayed = self.replay(&project, format) => replayed?,
             // Dropping the other future stops the sandbox.
             () = signals.end() => return Err(Failure::unreachable("interrupted before the replay finished")),
         };
+        drop(exit);
         let state = match &kept {
             Some((mesh, servers)) => {
                 let (running, lock) = servers.announce(mesh).await?;
@@ -153,10 +171,16 @@ impl Replay {
 
     /// Replays one file with default options, using existing binaries.
     pub(crate) async fn of_file(file: &Path, project: &Project) -> anyhow::Result<Report> {
-        Ok(Self { files: vec![file.to_owned()], no_build: true, ..Self::default() }
-            .replay(project, Format::Json)
-            .await?
-            .0)
+        Ok(Self {
+            files: vec![file.to_owned()],
+            no_build: true,
+            is_temporary: true,
+            network: Isolation::without_asking(),
+            ..Self::default()
+        }
+        .replay(project, Format::Json)
+        .await?
+        .0)
     }
 
     /// Reads all files before starting anything, then replays them. With `--keep`, also returns the sandbox.
@@ -165,11 +189,66 @@ impl Replay {
         project: &Project,
         format: Format,
     ) -> anyhow::Result<(Report, Option<(SteppedMesh, Servers)>)> {
-        if self.keep && self.files.len() > 1 {
-            return Err(Failure::usage("--keep takes one file"));
+        if self.files.len() > 1 && (self.keep || self.standalone.is_some()) {
+            return Err(Failure::usage(format!("--{} takes one file", if self.keep { "keep" } else { "standalone" })));
         }
         let judge = Judge::of(project)?;
         let running = self.running(project)?;
+        let files = self.read_files(project, &judge, format)?;
+        if self.dry {
+            return Ok((Report::dry(files.into_iter().map(|(report, _)| report).collect()), None));
+        }
+        let target = self.standalone.as_deref().zip(files.first());
+        let mut target = target
+            .map(|(path, (report, source))| Target::new(path, (source, report.flow_count), project, self.yes))
+            .transpose()?;
+        let sources = Vec::from_iter(files.iter().map(|(_, source)| source));
+        let options = self.options(&judge.catalogue, 0);
+        let (mut servers, rows, baselines) = self.start(&running, &sources, &options).await.map_err(did_not_start)?;
+        let (mut reports, mut last, mut baselines) = (Vec::new(), LastRun::default(), baselines.into_iter());
+        let mut standalone = None;
+        let first_seed = self.seed.unwrap_or_else(|| clock::draw_id().as_u64_pair().1 % 1_000_000);
+        for (mut report, source) in files {
+            drop(last.mesh.take());
+            let mut evidence = Evidence::new(self.code, servers.inputs(), source.header.as_ref(), baselines.next());
+            evidence.purpose = self.purpose(&source);
+            let runs =
+                (0..self.times.unwrap_or(1)).map(|it| self.options(&judge.catalogue, first_seed.wrapping_add(it)));
+            let replay = FileReplay { source: &source, judge: &judge, evidence, keeps_flows: target.is_some(), format };
+            last = replay.run(&mut servers, runs.collect(), &mut report).await?;
+            match (target.take(), last.mesh.take_if(|_| self.standalone.is_some())) {
+                (Some(target), Some(mesh)) if report.passed => {
+                    let mut empty =
+                        Servers::start(&running, false, &[], &[], &self.network).await.map_err(did_not_start)?;
+                    let flows = std::mem::take(&mut last.flows);
+                    standalone = Some(
+                        target
+                            .write((&source, flows), mesh, [&mut servers, &mut empty], &options, report.updated)
+                            .await?,
+                    );
+                }
+                (Some(_), _) => say(
+                    "no file that stands alone was written: reproduce the flow first, or accept its result with --update",
+                ),
+                (None, _) if report.updated && !self.from.is_empty() => {
+                    say(format_args!("warning: {} can now hold real values of the dump", source.path.display()));
+                }
+                (None, _) => {}
+            }
+            reports.push(report);
+        }
+        let mut report = Report::new(reports).with_rows(rows);
+        report.standalone = standalone;
+        Ok((report, last.mesh.filter(|_| self.keep).map(|mesh| (mesh, servers))))
+    }
+
+    /// Checks each file, and begins its report.
+    fn read_files(
+        &self,
+        project: &Project,
+        judge: &Judge,
+        format: Format,
+    ) -> anyhow::Result<Vec<(FileReport, Source)>> {
         let contracts = Contracts::of(project, &judge.catalogue)?;
         let mut files = Vec::new();
         for path in &self.files {
@@ -191,30 +270,20 @@ impl Replay {
             }
             files.push((report, source));
         }
-        if self.dry {
-            return Ok((Report::dry(files.into_iter().map(|(report, _)| report).collect()), None));
+        Ok(files)
+    }
+
+    fn purpose(&self, source: &Source) -> Purpose {
+        let is_writable = source.path.metadata().is_ok_and(|file| file.is_file() && !file.permissions().readonly());
+        if self.update {
+            Purpose::Update
+        } else if self.standalone.is_some() {
+            Purpose::StandAlone
+        } else if source.header.is_some() && is_writable && !self.is_temporary {
+            Purpose::Note
+        } else {
+            Purpose::Report
         }
-        let sources = Vec::from_iter(files.iter().map(|(_, source)| source));
-        let options = self.options(&judge.catalogue, 0);
-        let (mut servers, rows, baselines) = self.start(&running, &sources, &options).await.map_err(did_not_start)?;
-        let (mut reports, mut last, mut baselines) = (Vec::new(), None, baselines.into_iter());
-        let first_seed = self.seed.unwrap_or_else(|| clock::draw_id().as_u64_pair().1 % 1_000_000);
-        for (mut report, source) in files {
-            drop(last.take());
-            let evidence = Evidence::new(self.code, servers.inputs(), source.header.as_ref(), baselines.next());
-            let runs =
-                (0..self.times.unwrap_or(1)).map(|it| self.options(&judge.catalogue, first_seed.wrapping_add(it)));
-            let replay = FileReplay { source: &source, judge: &judge, evidence, updates: self.update, format };
-            last = replay.run(&mut servers, runs.collect(), &mut report).await?;
-            if report.updated && !self.from.is_empty() {
-                say(format_args!(
-                    "warning: the events in {} can now hold real values of the dump",
-                    source.path.display()
-                ));
-            }
-            reports.push(report);
-        }
-        Ok((Report::new(reports).with_rows(rows), last.filter(|_| self.keep).map(|mesh| (mesh, servers))))
     }
 
     /// Refuses a file that does not go with the options.
@@ -236,14 +305,15 @@ impl Replay {
         sources: &[&Source],
         options: &Options,
     ) -> anyhow::Result<(Servers, Option<Comparison>, Vec<Baseline>)> {
-        let start = async |project| Servers::start(project, !self.no_build, &self.from, &self.load).await;
+        let start =
+            async |project| Servers::start(project, !self.no_build, &self.from, &self.load, &self.network).await;
         let Some(folder) = &self.against else { return Ok((start(running).await?, None, Vec::new())) };
         let other = self.running(&Project::load(folder)?.with(&self.with.folders)?)?;
         if other.root == running.root || (self.no_build && share_binaries(&running.alone(), &other.alone()).await?) {
             return Err(Failure::usage(format!("--against {} would run the same programs", folder.display())));
         }
         // The other project is done before this one is built, since the two may share a target directory.
-        let mut servers = Servers::start(&other, !self.no_build, &self.from, &self.load).await?;
+        let mut servers = Servers::start(&other, !self.no_build, &self.from, &self.load, &self.network).await?;
         let (mut theirs, mut baselines) = (Vec::new(), Vec::new());
         for source in sources {
             let (rows, reproduced) = baseline(&mut servers, source, options).await?;

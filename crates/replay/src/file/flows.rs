@@ -7,6 +7,7 @@ use uuid::Uuid;
 
 use super::line::{DeliveryLine, EventLine, StateLine};
 use super::{FileError, at};
+use crate::writes::{self, WritesByStart};
 use crate::{Capture, Delivery, Flow, Header, Notes, StoredEvent, Turn, notes};
 
 /// Sorts lines into their flows.
@@ -67,6 +68,9 @@ impl Flows {
         let index = self.by_id.get(&flow).ok_or_else(|| at(number, format!("no event is of the flow {flow}")))?;
         if service == notes::OWNER {
             Notes::deserialize(&data).map_err(|error| at(number, format!("the notes: {error}")))?;
+        }
+        if service == writes::OWNER {
+            WritesByStart::deserialize(&data).map_err(|error| at(number, format!("the writes: {error}")))?;
         }
         match self.all[*index].states.insert(service, data) {
             None => Ok(()),

@@ -30,13 +30,34 @@ const ROUTE_PROBE: &str = "route_probed";
 /// The time of an event that has none.
 const DEFAULT_TIME: &str = "1970-01-01T00:00:00Z";
 
+/// A log is held in memory, where an event takes about 3 KB more than its line.
+const EVENTS_MAX: usize = 100_000;
+const MEBIBYTES_MAX: usize = 64;
+
 pub(super) fn read(first: Vec<u8>, lines: &mut Records<'_>) -> Result<Capture, FileError> {
-    let (mut log, mut next) = (Log::default(), Some(first));
-    while let Some(line) = next {
-        log.add(&line, lines.number)?;
-        next = lines.next()?;
+    let mut log = Log::default();
+    for (number, line) in within_limits(first, lines)? {
+        log.add(&line, number)?;
     }
     Ok(log.flows.into_capture(None))
+}
+
+/// The lines of a log with their numbers. They are counted before any is parsed, so that a log that is too long is refused at once.
+fn within_limits(first: Vec<u8>, lines: &mut Records<'_>) -> Result<Vec<(usize, Vec<u8>)>, FileError> {
+    let (mut all, mut bytes, mut next) = (Vec::new(), 0, Some(first));
+    while let Some(line) = next {
+        bytes += line.len();
+        if all.len() == EVENTS_MAX || bytes > MEBIBYTES_MAX << 20 {
+            let limit = format!("a plain log may have {EVENTS_MAX} events and {MEBIBYTES_MAX} MiB");
+            return Err(at(
+                lines.number,
+                format!("{limit}: split it by flow, or replay a capture, which has no such limit"),
+            ));
+        }
+        all.push((lines.number, line));
+        next = lines.next()?;
+    }
+    Ok(all)
 }
 
 #[derive(Default)]
@@ -169,6 +190,12 @@ mod tests {
         let mut flows = read_from(lines.iter().map(line).collect::<String>().as_bytes()).unwrap().flows;
         assert_eq!(flows.len(), 1);
         flows.remove(0).events
+    }
+
+    #[test]
+    fn a_log_beyond_its_limit_is_refused_before_any_event_is_read() {
+        let error = read_from("{}\n".repeat(100_001).as_bytes()).unwrap_err().to_string();
+        assert!(error.starts_with("line 100001: a plain log may have 100000 events and 64 MiB"), "{error}");
     }
 
     #[test]

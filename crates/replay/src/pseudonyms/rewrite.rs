@@ -8,7 +8,8 @@ use serde_json::Value;
 
 use crate::personal::tokens::{self, Kind, Token};
 use crate::personal::{PersonalValues, Scope};
-use crate::{StoredEvent, state};
+use crate::state::Sections;
+use crate::{Flow, StoredEvent, state};
 
 /// The fields of a captured state, or of an act's record, that hold a name from the code. A replay finds a call, a
 /// table, a route or a saga by it.
@@ -36,8 +37,41 @@ pub(super) struct Rewriter<'a> {
 }
 
 impl Rewriter<'_> {
+    /// Rewrites the events, states and errors of a flow.
+    pub(super) fn flow(&self, flow: &mut Flow) -> Result<(), String> {
+        let is_linked = flow.is_started_by_another();
+        let mut occurrences = BTreeMap::new();
+        for event in &mut flow.events {
+            let rewritten = self.event(event)?;
+            occurrences.insert(event.occurrence(), rewritten.occurrence());
+            *event = rewritten;
+        }
+        for held in flow.states.values_mut() {
+            let mut sections = Sections::of(Some(self.state(held, Scope::Text)?));
+            // A request or a row may hold a personal value of an event under another name, and has to match it however short it is.
+            let Sections { requests, tables, .. } = Sections::of(Some(held.take()));
+            let whole =
+                |items: &[Value]| items.iter().map(|item| self.state(item, Scope::Key)).collect::<Result<_, _>>();
+            (sections.requests, sections.tables) = (whole(&requests)?, whole(&tables)?);
+            *held = sections.into_state().unwrap_or_default();
+        }
+        for error in flow.deliveries.iter_mut().filter_map(|delivery| delivery.error.as_mut()) {
+            *error = self.text(error, Scope::Text);
+        }
+        // Another producer may have made an event's id from a personal value.
+        let of_turns = flow.turns.iter_mut().map(|turn| &mut turn.event);
+        for id in flow.deliveries.iter_mut().map(|delivery| &mut delivery.event).chain(of_turns) {
+            *id = occurrences.get(&*id).copied().unwrap_or(*id);
+        }
+        flow.id = match flow.events.first().map(StoredEvent::metadata) {
+            Some(first) if is_linked => first.flow_of_key(),
+            first => first.map_or(flow.id, |first| first.correlation_id),
+        };
+        Ok(())
+    }
+
     /// A personal key gets its pseudonym too, and with it the event gets another subject.
-    pub(super) fn event(&self, event: &StoredEvent) -> Result<StoredEvent, String> {
+    fn event(&self, event: &StoredEvent) -> Result<StoredEvent, String> {
         let header = |(name, value): &(String, String)| {
             (name.clone(), Scope::of_header(name, value).map_or_else(|| value.clone(), |scope| self.text(value, scope)))
         };
@@ -54,7 +88,7 @@ impl Rewriter<'_> {
     }
 
     /// Rewrites a service's state, or a part of it. Its strings are searched in `scope`.
-    pub(super) fn state(&self, held: &Value, scope: Scope) -> Result<Value, String> {
+    fn state(&self, held: &Value, scope: Scope) -> Result<Value, String> {
         let json = self.json(state::to_json(held).to_string().as_bytes(), scope);
         Ok(state::from_json(&Json::parse(&json).map_err(|error| error.to_string())?))
     }
@@ -110,7 +144,7 @@ impl Rewriter<'_> {
         if rewritten == text { bytes } else { rewritten.into_bytes() }
     }
 
-    /// Only a blank value has none.
+    /// A value that is blank, or is to stay, has none.
     fn pseudonym<'v>(&'v self, value: &'v str) -> &'v str {
         self.pseudonyms.get(value).map_or(value, String::as_str)
     }

@@ -79,6 +79,34 @@ fn all_of_a_personal_object_is_replaced_in_its_own_shape_and_nothing_beside_it()
 }
 
 #[test]
+fn a_pseudonym_keeps_what_validators_check() {
+    let digits = |text: &str| Vec::from_iter(text.chars().filter_map(|it| it.to_digit(10)));
+    for secret in 0..40 {
+        let of = |value: &str| {
+            Some(pseudonyms(secret).of(value)).filter(|it| it != value && it.len() == value.len()).unwrap()
+        };
+        for (value, start, end) in [
+            ("+49 170 5551234", "+49 170 5", ""),
+            ("+14155552671", "+14155", ""),
+            ("(415) 555-2671", "(415) 5", ""),
+            ("0170/5551234", "0170/5", ""),
+            ("ann@example.org", "", ".org"),
+            ("https://example.org/ann", "https://", ""),
+        ] {
+            assert!(of(value).starts_with(start) && of(value).ends_with(end), "{value}: {}", of(value));
+        }
+        let doubled = [0, 2, 4, 6, 8, 1, 3, 5, 7, 9];
+        let card = digits(&of("4111 1111 1111 1111"));
+        assert_eq!(card.chunks(2).map(|pair| doubled[pair[0] as usize] + pair[1]).sum::<u32>() % 10, 0);
+        // The letters D and E count as 13 and 14.
+        let iban = of("DE89370400440532013000");
+        assert_eq!((&iban[..2], format!("{}1314{}", &iban[4..], &iban[2..4]).parse::<u128>().unwrap() % 97), ("DE", 1));
+        assert!(hex::decode(of("\\x00ff17ab").strip_prefix("\\x").unwrap()).is_ok());
+        envelope::Timestamp::from_rfc3339(&format!("2026-01-31T{}Z", of("23:59:59"))).unwrap();
+    }
+}
+
+#[test]
 fn a_body_that_is_cut_or_damaged_anywhere_else_still_loses_the_value() {
     let field = format!(r#""gu\u0065st" : "{GUEST}""#);
     let mut random = fastrand::Rng::with_seed(7);

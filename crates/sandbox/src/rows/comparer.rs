@@ -1,4 +1,4 @@
-//! Decides which rows of one table are equal, for `explore`, its races and `replay --against`. No I/O.
+//! Decides which rows of one table are equal, for `explore`, its races and `replay`. No I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -12,6 +12,7 @@ use serde::Serialize;
 use uuid::Uuid;
 
 use super::against::Comparison;
+use super::standalone::StandaloneReport;
 use super::summary::Summary;
 
 /// The maximum number of flows, or failed runs, that the text shows for one file. JSON has all.
@@ -27,6 +28,9 @@ pub(crate) struct Report {
     /// With `--against`.
     #[serde(skip_serializing_if = "Option::is_none")]
     rows: Option<Comparison>,
+    /// With `--standalone`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) standalone: Option<StandaloneReport>,
     /// The sandbox, with `--keep`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) sandbox: Option<RunningSandbox>,
@@ -96,7 +100,14 @@ pub(super) struct FailedRun {
 impl Report {
     pub(super) fn new(files: Vec<FileReport>) -> Self {
         let summary = files.iter().map(|file| &file.summary).fold(Summary::default(), Summary::merge);
-        Self { passed: files.iter().all(|file| file.passed), files, summary, rows: None, sandbox: None }
+        Self {
+            passed: files.iter().all(|file| file.passed),
+            files,
+            summary,
+            rows: None,
+            standalone: None,
+            sandbox: None,
+        }
     }
 
     pub(super) fn with_rows(self, rows: Option<Comparison>) -> Self {
@@ -157,6 +168,16 @@ impl FileReport {
         self.summary.undecided > 0
     }
 
+    /// Says for which flows `the same` does not cover the rows that they write.
+    fn limit_of_verdict(&self) -> String {
+        let Summary { flows, only_events, .. } = self.summary;
+        if only_events == 0 || !self.passed || self.updated {
+            return String::new();
+        }
+        let which = if only_events == flows { String::new() } else { format!(" in {only_events} of the flows") };
+        format!("; only events were compared{which}")
+    }
+
     fn verdict(&self) -> String {
         let Self { flow_count: flows, event_count: events, runs, runs_passed, .. } = self;
         let Summary { differing, undecided, .. } = self.summary;
@@ -182,12 +203,14 @@ impl fmt::Display for Report {
         let (passed, failed): (Vec<_>, Vec<_>) = self.files.iter().partition(|file| file.passed);
         for file in failed.into_iter().chain(passed) {
             file.details(f, self.files.len() == 1)?;
-            writeln!(f, "{}: {}", Escaped(file.file.display()), file.verdict())?;
+            let limit = if self.rows.is_some() { String::new() } else { file.limit_of_verdict() };
+            writeln!(f, "{}: {}{limit}", Escaped(file.file.display()), file.verdict())?;
         }
         if self.summary.flows > 1 && self.summary.differing > 0 {
             write!(f, "\n{}", self.summary)?;
         }
         self.rows.iter().try_for_each(|rows| write!(f, "{rows}"))?;
+        self.standalone.iter().try_for_each(|standalone| write!(f, "{standalone}"))?;
         let Some(RunningSandbox { state_dir, record }) = &self.sandbox else { return Ok(()) };
         writeln!(f, "\nThe sandbox stays up until Ctrl-C. Its services answer requests, and consume nothing more.")?;
         for (name, replica) in record.services.iter().filter_map(|(name, replicas)| Some((name, replicas.first()?))) {

@@ -22,6 +22,8 @@ pub(super) struct Summary {
     pub(super) differing: u64,
     /// Those of `differing` whose capture lacks something that may be the cause.
     pub(super) undecided: u64,
+    /// The flows whose file does not say what they write.
+    pub(super) only_events: u64,
     /// The most frequent first.
     kinds: Vec<Kind>,
 }
@@ -50,6 +52,7 @@ pub(super) struct Markdown<'a>(pub(super) &'a Summary);
 impl Summary {
     pub(super) fn add(&mut self, file: &Path, flow: &FlowReport) {
         self.flows += 1;
+        self.only_events += u64::from(flow.only_events);
         if let Some(first) = flow.differences.first() {
             self.differing += 1;
             self.undecided += u64::from(!flow.missing.is_empty());
@@ -62,6 +65,7 @@ impl Summary {
     pub(super) fn merge(mut self, other: &Self) -> Self {
         self.flows += other.flows;
         self.differing += other.differing;
+        self.only_events += other.only_events;
         self.undecided += other.undecided;
         other.kinds.iter().for_each(|kind| self.add_kind(kind.clone()));
         self
@@ -120,6 +124,7 @@ fn change(flow: &FlowReport, first: &Difference) -> String {
         ("delivery", _, ending) => {
             format!("now have {event} as {}", ending.and_then(|it| it.split(':').next()).unwrap_or("not delivered"))
         }
+        (field, ..) if field.starts_with(Difference::ROWS) => format!("now write other {field} for {event}"),
         (field, ..) => {
             let without_indices: Vec<&str> = field.split(['[', ']']).step_by(2).collect();
             format!("now have another {} in {event}", without_indices.join("[]"))

@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::path::Path;
 
+use replay::writes::WritesByStart;
 use replay::{Flow, Header, Notes, Services};
 use sandbox::output::Output;
 use sandbox::source::Source;
@@ -40,15 +41,24 @@ impl<'a> Update<'a> {
     }
 }
 
-/// Replaces the notes of these flows, and nothing else. Returns false for a plain log or a pipe, which have no place for them.
-pub(super) fn write_notes(source: &Source, notes: &HashMap<Uuid, Notes>) -> anyhow::Result<bool> {
+/// What a replay has learned about a flow.
+pub(super) struct Noted {
+    pub(super) notes: Notes,
+    pub(super) writes: WritesByStart,
+}
+
+/// Replaces the notes and the writes of these flows, and nothing else. Returns false for a plain log or a pipe, which have no place for them.
+pub(super) fn write_notes(source: &Source, noted: &HashMap<Uuid, Noted>) -> anyhow::Result<bool> {
     let Some(header) = source.header.as_ref().filter(|_| source.path.is_file()) else { return Ok(false) };
     let permissions = source.path.metadata()?.permissions();
     anyhow::ensure!(!permissions.readonly(), "it is read-only");
     let mut output = Output::new(&source.path)?;
     for part in source.parts()? {
         for mut flow in part?.flows {
-            notes.get(&flow.id).into_iter().for_each(|notes| flow.set_notes(notes));
+            if let Some(Noted { notes, writes }) = noted.get(&flow.id) {
+                flow.set_notes(notes);
+                flow.set_writes(writes);
+            }
             output.add(&flow)?;
         }
     }

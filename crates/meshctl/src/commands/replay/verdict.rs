@@ -8,7 +8,11 @@ use std::collections::{BTreeMap, HashMap};
 use clap::ValueEnum;
 use replay::{Difference, Flow, FlowReport, Header, Missing, Notes, builds};
 use sandbox::servers::Inputs;
+use sandbox::writes::Written;
 use uuid::Uuid;
+
+const ONLY_NEEDED_ROWS: &str = "the file has only the rows and real values that its code needed; for code that needs others, \
+                                replay the capture with `--from`, `--update` and `--standalone`";
 
 /// How a service's code compares with the code that ran a flow.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -33,6 +37,27 @@ pub(super) struct Lacks {
     pub(super) columns: Vec<Missing>,
 }
 
+/// What a replay does with its results, besides reporting them.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum Purpose {
+    /// Nothing, since the file cannot be written.
+    #[default]
+    Report,
+    /// It notes in the file what it has reproduced.
+    Note,
+    /// The same, and it then makes a file that stands alone.
+    StandAlone,
+    /// It makes them the expected ones.
+    Update,
+}
+
+/// An earlier run of a flow on this build.
+pub(super) struct FirstRun {
+    /// None if its events were the captured ones.
+    pub(super) flow: Option<Flow>,
+    pub(super) written: Written,
+}
+
 /// All that is known about a file's flows, besides the result of the current run.
 pub(super) struct Evidence<'a> {
     /// The user's word, which outranks the digests.
@@ -40,8 +65,8 @@ pub(super) struct Evidence<'a> {
     inputs: BTreeMap<String, Inputs>,
     header: Option<&'a Header>,
     baseline: Option<Baseline>,
-    /// The flows as an earlier run of this build has replayed them.
-    pub(super) first_runs: HashMap<Uuid, Flow>,
+    pub(super) purpose: Purpose,
+    pub(super) first_runs: HashMap<Uuid, FirstRun>,
 }
 
 impl<'a> Evidence<'a> {
@@ -51,7 +76,20 @@ impl<'a> Evidence<'a> {
         header: Option<&'a Header>,
         baseline: Option<Baseline>,
     ) -> Self {
-        Self { word, inputs: inputs.clone(), header, baseline, first_runs: HashMap::new() }
+        Self { word, inputs: inputs.clone(), header, baseline, purpose: Purpose::Report, first_runs: HashMap::new() }
+    }
+
+    pub(super) fn updates(&self) -> bool {
+        self.purpose == Purpose::Update
+    }
+
+    pub(super) fn has_dump(&self) -> bool {
+        self.inputs.values().any(|inputs| inputs.has_dump)
+    }
+
+    /// The service's name, and what fills its database.
+    pub(super) fn start_of(&self, service: &str) -> String {
+        self.inputs.get(service).map_or(service, |inputs| &inputs.start).to_owned()
     }
 
     /// None if the flow's builds have no digest.
@@ -73,22 +111,38 @@ impl<'a> Evidence<'a> {
     }
 
     /// Only the code that ran the flow may show that a field varies, or code whose results the user accepts with `--update`.
-    fn may_vary(&self, flow: &Flow, service: &str, updates: bool) -> bool {
-        updates || self.code(flow, service) == Some(Code::Same)
+    pub(super) fn may_vary(&self, flow: &Flow, service: &str) -> bool {
+        self.updates() || self.code(flow, service) == Some(Code::Same)
     }
 
-    /// Whether a second run could show that the first difference is in a field that varies.
-    pub(super) fn should_repeat(&self, report: &FlowReport, flow: &Flow, updates: bool) -> bool {
+    /// Whether the rows that a service writes now may become the expected ones. No capture has production's, so code that may
+    /// have changed could bring a wrong write into the file. The first reproduction of an incident is taken on trust.
+    pub(super) fn may_define_writes(&self, flow: &Flow, service: &str) -> bool {
+        let is_known = flow.writes().contains_key(&self.start_of(service));
+        let notes = self.known_notes(flow);
+        let is_first =
+            notes.is_incident && !self.follows_from_file(&notes) && !notes.reproduced.contains(&self.start_of(service));
+        match self.purpose {
+            Purpose::Report => false,
+            Purpose::Note => !is_known && self.code(flow, service).map_or(is_first, |code| code == Code::Same),
+            Purpose::StandAlone => !is_known,
+            Purpose::Update => true,
+        }
+    }
+
+    /// Whether a second run could show that the first difference is in a value that varies.
+    pub(super) fn may_be_chance(&self, report: &FlowReport, flow: &Flow) -> bool {
         // An update also stores new events, whose fields may vary.
-        let is_value = |first: &Difference| updates || first.field == "key" || first.field.starts_with("data.");
-        let first = report.differences.first().filter(|_| !self.first_runs.contains_key(&flow.id));
-        first.is_some_and(|first| is_value(first) && self.may_vary(flow, &first.service, updates))
+        let is_value = |field: &str| {
+            self.updates() || field == "key" || field.starts_with("data.") || field.starts_with(Difference::ROWS)
+        };
+        report.differences.first().is_some_and(|first| is_value(&first.field) && self.may_vary(flow, &first.service))
     }
 
     /// Adds the fields in which this run differs from the first one.
-    pub(super) fn with_varying_fields(&self, flow: &Flow, replayed: &Flow, mut notes: Notes, updates: bool) -> Notes {
-        if let Some(first) = self.first_runs.get(&flow.id) {
-            notes.varying.extend(replay::varying_fields(first, replayed, |it| self.may_vary(flow, it, updates)));
+    pub(super) fn with_varying_fields(&self, flow: &Flow, replayed: &Flow, mut notes: Notes) -> Notes {
+        if let Some(first) = self.first_runs.get(&flow.id).and_then(|first| first.flow.as_ref()) {
+            notes.varying.extend(replay::varying_fields(first, replayed, |it| self.may_vary(flow, it)));
         }
         notes
     }
@@ -122,7 +176,10 @@ impl<'a> Evidence<'a> {
         let (service, code) = (&first.service, self.code(captured, &first.service));
         let start = self.inputs.get(service).map(|inputs| &inputs.start);
         report.reproduced = self.follows_from_file(&notes) || start.is_some_and(|it| notes.reproduced.contains(it));
-        if code == Some(Code::Same) {
+        let is_lost_step = first.error.is_some() || ["type", "request"].contains(&first.field.as_str());
+        if let Some(id) = Missing::random_id(captured, replayed).filter(|_| is_lost_step && !report.reproduced) {
+            report.missing = vec![id];
+        } else if code == Some(Code::Same) {
             let rows = if lacks.likely.is_empty() { lacks.possible } else { lacks.likely };
             report.missing.extend(self.outside_the_code(captured, service, rows));
             report.remarks.push(format!("{service} has the code that ran the flow; if not, add `--code changed`"));
@@ -132,6 +189,9 @@ impl<'a> Evidence<'a> {
                 report.remarks.push("the flow was reproduced before, and differs with this code".to_owned());
             }
             report.remarks.extend(lacks.likely.iter().map(|it| format!("but the capture lacks {}", it.what)));
+            if self.header.is_some_and(|header| header.builds.contains_key(Header::BY_STANDALONE)) {
+                report.remarks.push(ONLY_NEEDED_ROWS.to_owned());
+            }
         } else {
             if report.missing.is_empty() {
                 report.missing = lacks.likely;
@@ -145,14 +205,28 @@ impl<'a> Evidence<'a> {
             }
         }
         report.missing.extend(lacks.columns);
+        if code != Some(Code::Same) && !self.updates() && report.differences.iter().all(|it| it.may_be_the_clock) {
+            let what = "the day and the time zone in which it ran, which may explain these dates";
+            let remedy = "let the handler take the day from its event, or accept the new dates with `--update`";
+            report.missing.push(Missing::new(what, remedy));
+        }
     }
 
     /// Lists what can make the same code give another result.
     fn outside_the_code(&self, flow: &Flow, service: &str, mut rows: Vec<Missing>) -> Vec<Missing> {
         let time = flow.restore_time().map(|time| time.to_string()).unwrap_or_default();
-        if self.inputs.get(service).is_some_and(|inputs| inputs.has_dump) {
+        if let Some(inputs) = self.inputs.get(service).filter(|inputs| inputs.has_dump) {
+            rows.extend(inputs.not_restored.iter().cloned());
             let remedy = format!("restore the backup to {time}, and record busy tables as found");
             rows.push(Missing::new("any rows that were written between the dump and the flow's steps", remedy));
+            rows.push(Missing::new(
+                "the exact position of any sequence, which a recovery leaves up to 32 ahead",
+                "call `setval` in a file for `--load`",
+            ));
+            rows.push(Missing::new(
+                "any search_path, time zone or other setting of production's server or role, which no dump holds",
+                "set it with `alter database` in the copy that you dump",
+            ));
         } else if rows.is_empty() {
             let remedy = format!("restore a backup to {time}, and replay with `--from {service}=DUMP`");
             rows.push(Missing::new(format!("any other rows and sequences of {service}"), remedy));

@@ -3,6 +3,7 @@
 use anyhow::ensure;
 use envelope::json::Json;
 use replay::state;
+use replay::writes::JSON_NULL;
 use serde_json::{Map, Value};
 use sqlx::{AssertSqlSafe, Connection, PgConnection};
 
@@ -158,9 +159,10 @@ impl Layout {
         let columns = self.columns.iter().filter(|it| !it.is_generated && sample.contains_key(&it.name));
         let given = list(columns.clone(), str::to_owned);
         // A record has null both for SQL's null and for JSON's. A required column can only have held the latter.
-        let value = |it: &Column| match it.is_required && it.type_name.starts_with("json") {
-            true => format!("coalesce({}, 'null')", it.quoted),
-            false => it.quoted.clone(),
+        let value = |Column { quoted, type_name, is_required, .. }: &Column| match type_name.as_str() {
+            "json" | "jsonb" if *is_required => format!("coalesce({quoted}, 'null')"),
+            "json" | "jsonb" => format!("case when {quoted}::jsonb = '{JSON_NULL}' then 'null' else {quoted} end"),
+            _ => quoted.clone(),
         };
         let values = Vec::from_iter(columns.clone().map(value)).join(", ");
         let key = list(self.key_columns(), str::to_owned);

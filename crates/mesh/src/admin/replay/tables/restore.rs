@@ -134,6 +134,10 @@ async fn connect(pool: &PgPool) -> sqlx::Result<PgConnection> {
     )
     .execute(&mut db)
     .await?;
+    // A service that runs as a second role is subject to row security. A sandbox lets it load the rows as their owner.
+    let as_owner = "select set_config('role', pg_get_userbyid(datdba), false) from pg_database
+                    where datname = current_database() and pg_has_role(datdba, 'member') and not pg_has_role(datdba, 'usage')";
+    sqlx::raw_sql(as_owner).execute(&mut db).await?;
     Ok(db)
 }
 
