@@ -69,9 +69,9 @@ export interface Tx<Db, Declared extends AnyEvent = never> extends Effects<Decla
    * Await every query. Once the handler has returned or thrown, `db` and everything made from it refuse further use. So
    * when one branch of a `Promise.all` fails, the other branches commit nothing.
    *
-   * To go on after a database error, use a savepoint: `db.transaction` in Drizzle, `db.$transaction` in Prisma 7.5
-   * or newer, or else the statements `savepoint` and `rollback to`. Rolling it back also drops the events that you have
-   * published, scheduled or cancelled since it began.
+   * To go on after a database error, use a savepoint: `db.transaction` in Drizzle and TypeORM, `db.$transaction` in
+   * Prisma 7.5 or newer, or else the statements `savepoint` and `rollback to`. Rolling it back also drops the events
+   * that you have published, scheduled or cancelled since it began.
    */
   readonly db: Db;
 }
@@ -125,8 +125,15 @@ export function uuidV5(namespace: string, name: string): string {
   return bytes.toString("hex", 0, 16).replace(/(.{8})(.{4})(.{4})(.{4})/, "$1-$2-$3-$4-");
 }
 
+interface Recorder {
+  effects: Effects<AnyEvent>;
+  list: Effect[];
+  checkRunning: () => void;
+  finish: () => Effect[];
+}
+
 /** Collects the effects of one run of a handler. The methods use no `this`, so a handler may destructure them. */
-export function recorder(emitter: Emitter, seed: string, inherited: Context = {}, causeKey?: string) {
+export function recorder(emitter: Emitter, seed: string, inherited: Context = {}, causeKey?: string): Recorder {
   const { service, name, publishes } = emitter;
   const [list, context] = [[] as Effect[], { ...inherited }];
   let added: Context | undefined;

@@ -5,6 +5,7 @@ import { realpathSync } from "node:fs";
 import { readFile, writeFile } from "node:fs/promises";
 import { createServer, type IncomingMessage, type ServerResponse } from "node:http";
 import { createRequire } from "node:module";
+import { setTimeout as sleep } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 
 import { transact, tryTransaction } from "./database.ts";
@@ -26,7 +27,6 @@ const CONNECT_WITHIN_MS = 15_000;
 const CLOSE_WITHIN_MS = 5000;
 /** Longer than clients and proxies keep an idle connection. Their next request could otherwise meet its close. */
 const KEEP_ALIVE_MS = 120_000;
-const SIGNALS = ["SIGTERM", "SIGINT"] as const;
 
 /** Where to listen, from `MESH_LISTEN`. */
 export interface Address {
@@ -44,7 +44,7 @@ export function isMain({ url }: { url: string }): boolean {
   }
 }
 
-export function address(text = process.env.MESH_LISTEN || "127.0.0.1:3000"): Address {
+export function address(text: string = process.env.MESH_LISTEN || "127.0.0.1:3000"): Address {
   const [, host, port] = /^(\[[^\]]+\]|[^:]+):(\d{1,5})$/.exec(text) ?? [];
   if (!host || Number(port) > 65_535)
     throw new Error(`MESH_LISTEN is ${JSON.stringify(text)}: write HOST:PORT, like 127.0.0.1:3000`);
@@ -95,7 +95,10 @@ async function serve<Db>(registry: Registry<Db>, { host, port }: Address): Promi
   });
   const drain = followRequests();
   await once(server.listen(port, host), "listening");
-  await Promise.race(SIGNALS.map((signal) => once(process, signal)));
+  await new Promise((resolve) => {
+    // Process managers repeat SIGTERM, so its listener stays. A second Ctrl-C ends the process at once.
+    process.on("SIGTERM", resolve).once("SIGINT", resolve);
+  });
   registry.stop();
   // The server's event `close` would also wait for a connection that a client has opened in advance, and never used.
   server.close();
@@ -111,22 +114,44 @@ async function exit<Db>(registry: Registry<Db>): Promise<void> {
 /** Finishes the requests in flight at a signal, and exits. An application that handles the signal does that itself. */
 function drainAtSignal<Db>(registry: Registry<Db>): void {
   const drain = followRequests();
-  const shutDown = async () => {
-    await drain();
-    await exit(registry);
+  let ending: Promise<void> | undefined;
+  const shutDown = () => void (ending ??= drain().then(() => exit(registry)));
+  // These listeners come first, so that they still count those that the application has added with `once`.
+  process.prependOnceListener("SIGINT", () => {
+    registry.stop();
+    if (process.listenerCount("SIGINT") === 0) shutDown();
+  });
+  // Process managers repeat SIGTERM, which would end a process without a listener at once.
+  let isLeftToApplication = false;
+  const terminate = () => {
+    registry.stop();
+    if (process.listenerCount("SIGTERM") > 1) {
+      isLeftToApplication = true;
+      // NestJS and others end by signalling themselves, so this listener returns only if the application's was for one signal.
+      process.off("SIGTERM", terminate);
+      process.nextTick(() => {
+        if (process.listenerCount("SIGTERM") === 0) process.on("SIGTERM", terminate);
+      });
+    } else if (isLeftToApplication) {
+      // This is a repeat, or the application has finished and signals itself. Either way its own shutdown gets time to end.
+      ending ??= drain()
+        .then(() => sleep(CLOSE_WITHIN_MS, undefined, { ref: false }))
+        .then(() => exit(registry));
+    } else {
+      shutDown();
+    }
   };
-  for (const signal of SIGNALS) {
-    // This listener comes first, so that it still counts those that the application has added with `once`.
-    process.prependOnceListener(signal, () => {
-      registry.stop();
-      if (process.listenerCount(signal) === 0) void shutDown();
-    });
-  }
+  process.prependListener("SIGTERM", terminate);
+}
+
+/** Whether this process only has to describe its service. */
+export function isDescribing(): boolean {
+  return Boolean(process.env.MESH_DESCRIPTION) || process.argv[2] === "describe";
 }
 
 export async function main<Db>(registry: Registry<Db>, listen?: (address: Address) => unknown): Promise<void> {
   const [command, file] = [process.argv[2], process.env.MESH_DESCRIPTION];
-  if (file || command === "describe") {
+  if (isDescribing()) {
     await exitOutsideSandbox(registry);
     const text = `${JSON.stringify(describe(registry), null, 2)}\n`;
     await (file ? writeFile(file, text) : new Promise((resolve) => process.stdout.write(text, resolve)));

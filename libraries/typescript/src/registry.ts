@@ -18,7 +18,7 @@ export interface ServiceOptions<Db> {
   /**
    * An adapter, such as `prisma(client)`, or a function that makes an adapter from the database's URL, such as
    * `postgres`. The library calls the function at the first use, with `MESH_DATABASE_URL`. A `TestBed` calls it with
-   * the test's database.
+   * the test's database. A function without a parameter needs no such variable.
    *
    * Inside a handler, the adapter's pool or client joins the transaction of `tx.db`. See `outsideTransaction` for a
    * second connection.
@@ -87,19 +87,19 @@ export interface Cron extends Emitter {
 export class Registry<Db> {
   readonly service: string;
   readonly options: ServiceOptions<Db>;
-  readonly subscribers = new Map<string, Subscriber<Db>>();
-  readonly sagas = new Map<string, SagaDefinition>();
-  readonly steps = new Map<string, Step>();
-  readonly operations = new Map<string, Operation<Db>>();
-  readonly crons = new Map<string, Cron>();
+  readonly subscribers: Map<string, Subscriber<Db>> = new Map();
+  readonly sagas: Map<string, SagaDefinition> = new Map();
+  readonly steps: Map<string, Step> = new Map();
+  readonly operations: Map<string, Operation<Db>> = new Map();
+  readonly crons: Map<string, Cron> = new Map();
   readonly publishers: (Emitter & { readonly options: PublisherOptions })[] = [];
   readonly tables: CapturedTable[] = [];
   readonly redos: Redo[] = [];
   readonly drafts: AnyEvent[] = [];
   readonly flows: Flow[] = [];
   /** The requests that wait for an outcome. */
-  readonly waits = new Set<AbortController>();
-  readonly hint = new Hint();
+  readonly waits: Set<AbortController> = new Set();
+  readonly hint: Hint = new Hint();
   isStopping = false;
   /** The adapter in use, once there is one. */
   connected: Database<Db> | undefined;
@@ -118,12 +118,14 @@ export class Registry<Db> {
   }
 
   /** Connects at the first use, so that describing a service needs no database. */
-  database(url = process.env.MESH_DATABASE_URL): Database<Db> {
+  database(url: string | undefined = process.env.MESH_DATABASE_URL): Database<Db> {
     if (this.connected) return this.connected;
     const { db } = this.options;
     if (typeof db !== "function") throw new TypeError(`the service ${this.service} has no option \`db\``);
-    if (!url) throw new Error(`MESH_DATABASE_URL is not set: start ${this.service} with \`meshctl dev\`, or set it`);
-    return (this.connected = db(url));
+    if (!url && db.length > 0) {
+      throw new Error(`MESH_DATABASE_URL is not set: start ${this.service} with \`meshctl dev\`, or set it`);
+    }
+    return (this.connected = db(url as string));
   }
 
   /** Gives the waiting requests their first replies, so that they do not delay the shutdown. */

@@ -1,6 +1,7 @@
 // Gives a handler its transaction, for as long as it runs.
 
 import { Guests } from "./connection/guests.ts";
+import { handlerFrames } from "./connection/hooks.ts";
 import { followSavepoints } from "./connection/savepoints.ts";
 import { sessionOf, type Session } from "./connection/session.ts";
 import { call, type Database } from "./database.ts";
@@ -65,7 +66,8 @@ export function runHook<Db, Result>(
 ): Promise<Result> {
   const run = (db: Db, guests?: Guests) => {
     const open: Open<Db> = { database, db };
-    return enter({ service, open, guests }, () => hook(db), guests);
+    const frame = handlerFrames.get(db as object);
+    return enter({ service, open, guests }, () => (frame ? frame(() => hook(db)) : hook(db)), guests);
   };
   const session = sessionOf(db);
   if (!session) return run(db);

@@ -7,9 +7,11 @@ import { test } from "node:test";
 import { PrismaPg } from "@prisma/adapter-pg";
 import pg from "pg";
 import Cursor from "pg-cursor";
+import { DataSource, EntitySchema, type EntitySubscriberInterface } from "typeorm";
 import { z } from "zod";
 
 import { prisma } from "../src/adapters/prisma.ts";
+import { typeorm } from "../src/adapters/typeorm.ts";
 import { event, outsideTransaction, service, type Database, type Delivery } from "../src/index.ts";
 import { withTicket } from "../src/testing/ticket.ts";
 import { posted, send, stopClock } from "./harness.ts";
@@ -224,6 +226,55 @@ await test("a Prisma client on another driver cannot join, so it refuses a handl
     await (db as PrismaClient).$executeRawUnsafe(insert("handler"));
   });
   assert.deepEqual([status, await committed()], [200, ["audit", "handler"]]);
+});
+
+await test("TypeORM's own isolation level is kept", async (t) => {
+  const options = { type: "postgres", url: server.url, isolationLevel: "SERIALIZABLE" } as const;
+  const database = typeorm(await new DataSource(options).initialize());
+  t.after(() => database.close());
+  await assertSoldOnce(database, (db, text) => db.query(text));
+});
+
+await test("TypeORM's repositories and subscribers join, and hear of the commit only when it has happened", async (t) => {
+  const Row = new EntitySchema<{ id: string; key: string }>({
+    name: "probe_row",
+    columns: { id: { type: "bigint", primary: true, generated: true }, key: { type: "text" } },
+  });
+  const replication = { master: { url: server.url }, slaves: [{ url: server.url }] };
+  const source = await new DataSource({ type: "postgres", replication, entities: [Row] }).initialize();
+  const database = typeorm(source);
+  t.after(() => database.close());
+  const { mesh, deliver, assertFails } = bench(database);
+  const rows = source.getRepository(Row);
+  const keys = async () => (await direct.query("delete from probe_row returning key")).rows.map(({ key }) => key);
+  const save = async () => {
+    const { id } = await rows.save({ key: "saved" }, { data: { by: "repository" } });
+    await rows.findOneByOrFail({ id });
+  };
+  source.subscribers.push({ afterInsert: ({ manager }) => manager.query(insert("inserted")) });
+  assert.equal((await deliver(save, save)).body.handler_ms.length, 2);
+  assert.deepEqual([...(await keys()), ...(await committed())], ["saved", "saved", "inserted", "inserted"]);
+
+  const heard: string[] = [];
+  const hooks: EntitySubscriberInterface = {
+    beforeTransactionCommit: ({ manager }) => manager.query(insert("last")),
+    async afterTransactionCommit({ manager, queryRunner }) {
+      heard.push(`${queryRunner.data.by ?? "handler"} committed ${await manager.count(Row)}`);
+    },
+    afterTransactionRollback: ({ queryRunner }) => void heard.push(`${queryRunner.data.by ?? "handler"} rolled back`),
+  };
+  source.subscribers.push(hooks);
+  await assertFails(() => save().then(failure), /no stock/);
+  assert.deepEqual(heard.splice(0), ["repository rolled back", "handler rolled back"]);
+  assert.deepEqual([await keys(), await committed()], [[], []]);
+  assert.match((await deliver(save, save)).body.runs_alone, /an entity subscriber has `beforeTransactionCommit`/);
+  assert.equal((await deliver(save)).status, 200);
+  assert.deepEqual(heard, ["repository committed 1", "handler committed 1"]);
+  assert.deepEqual([...(await keys()), ...(await committed())], ["saved", "inserted", "last", "last"]);
+
+  const unbegun = mesh.publisher("import", [Done]).within(source.manager, (tx) => tx.publish(Done, { id: "alone" }));
+  await assert.rejects(unbegun, /cannot be committed/);
+  assert.deepEqual(await committed(), []);
 });
 
 await test("callbacks of node-postgres stay in the handler, and a cursor or a kept connection is refused", async (t) => {

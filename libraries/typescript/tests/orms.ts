@@ -1,13 +1,15 @@
-// The three adapters behind one face.
+// The adapters behind one face.
 
 import { PrismaPg } from "@prisma/adapter-pg";
 import { sql } from "drizzle-orm";
 import { drizzle as connect } from "drizzle-orm/node-postgres";
 import pg from "pg";
+import { DataSource } from "typeorm";
 
 import { drizzle } from "../src/adapters/drizzle.ts";
 import { postgres } from "../src/adapters/pg.ts";
 import { prisma } from "../src/adapters/prisma.ts";
+import { typeorm } from "../src/adapters/typeorm.ts";
 import type { Database } from "../src/index.ts";
 import { PrismaClient } from "./probe/prisma/client/client.ts";
 
@@ -29,6 +31,8 @@ export interface Orm<Db> {
 }
 
 const PRISMA_LEVELS = { "read committed": "ReadCommitted", serializable: "Serializable" } as const;
+
+const TYPEORM_LEVELS = { "read committed": "READ COMMITTED", serializable: "SERIALIZABLE" } as const;
 
 const erased = <Db>(orm: Orm<Db>) => orm as Orm<unknown>;
 
@@ -86,4 +90,22 @@ async function onPrisma(source: Source) {
   });
 }
 
-export const ORMS = { pg: onPg, drizzle: onDrizzle, prisma: onPrisma };
+async function onTypeorm(source: Source) {
+  const pool = source instanceof pg.Pool ? source : new pg.Pool(source);
+  // TypeORM takes no pool, only the package that makes one.
+  function Pool() {
+    return pool;
+  }
+  const client = await new DataSource({ type: "postgres", driver: { Pool } }).initialize();
+  const database = typeorm(client);
+  return erased({
+    database,
+    client: client.manager,
+    transactionMethod: [database, "transaction"],
+    statement: (db, text, ...values) => ({ then: (ok, failed) => db.query(text, values).then(ok, failed) }),
+    savepoint: (db, work) => db.transaction(work),
+    own: (work, level) => (level ? client.transaction(TYPEORM_LEVELS[level], work) : client.transaction(work)),
+  });
+}
+
+export const ORMS = { pg: onPg, drizzle: onDrizzle, prisma: onPrisma, typeorm: onTypeorm };

@@ -27,6 +27,13 @@ const LEVELS = ["read committed", "repeatable read", "serializable"];
 
 export const REMEDY = "use `tx.db`, or take a second connection in `outsideTransaction`";
 
+const hosts = new WeakMap<Client, Session<unknown>>();
+
+/** The session behind a connection that a pool has handed out, if that is a guest. */
+export function hostOf(client: Client): Session<unknown> | undefined {
+  return hosts.get(client);
+}
+
 /** The guests of one handler. */
 export class Guests implements Hosting {
   readonly session: Session<unknown>;
@@ -67,7 +74,9 @@ export class Guests implements Hosting {
   admit(): Client | undefined {
     if (performance.now() > this.#joinsUntil) return undefined;
     this.#present++;
-    return new Guest(this, this.#lent).client;
+    const { client } = new Guest(this, this.#lent);
+    hosts.set(client, this.session);
+    return client;
   }
 
   leave(): void {

@@ -9,10 +9,16 @@ import type { Pool } from "./driver.ts";
 export type Hook = string | null | undefined;
 
 /** Maps an adapter's `transaction` to a search for hooks on its pool or its ORM. */
-export const hookFinders = processWide("hookFinders", new WeakMap<object, () => Hook>());
+export const hookFinders: WeakMap<object, () => Hook> = processWide("hookFinders", new WeakMap());
+
+/** Runs a handler between the ORM's own begin and commit. */
+export type Frame = <Result>(handle: () => Result | Promise<Result>) => Promise<Result>;
+
+/** The frame of a lent `db`, if its ORM has hooks that belong to the handler. */
+export const handlerFrames: WeakMap<object, Frame> = processWide("handlerFrames", new WeakMap());
 
 /** Maps each method that the library has put on a pool to the method that it wraps. */
-export const wrappedMethods = processWide("wrappedMethods", new WeakMap<object, object>());
+export const wrappedMethods: WeakMap<object, object> = processWide("wrappedMethods", new WeakMap());
 
 const ownListeners = processWide("ownListeners", new WeakSet<object>());
 

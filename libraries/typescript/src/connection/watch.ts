@@ -221,11 +221,13 @@ function releaseOnError(pool: Pool): void {
     inUse.add(client);
     if (guarded.has(client)) return;
     guarded.add(client);
-    client.on("error", (error: Error) => {
+    const release = (error: Error) => {
       if (!inUse.has(client)) return;
       client.release(error);
       client.release = () => undefined;
-    });
+    };
+    // TypeORM releases it in a listener of its own, and a second release would throw.
+    client.on("error", (error: Error) => process.nextTick(release, error));
   };
   pool.on("release", ownListener(onRelease)).on("acquire", ownListener(onAcquire));
 }

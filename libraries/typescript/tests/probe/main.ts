@@ -9,6 +9,7 @@ const programs: Record<string, () => Promise<unknown>> = {
   pg: () => import("./pg.ts"),
   prisma: () => import("./prisma.ts"),
   drizzle: () => import("./drizzle.ts"),
+  typeorm: () => import("./typeorm.ts"),
 };
 
 allowPatience();

@@ -1,0 +1,20 @@
+import { Module } from "@nestjs/common";
+import { TypeOrmModule } from "@nestjs/typeorm";
+import { MeshModule } from "sagamesh/nest"; // +
+
+import { settings } from "./data-source";
+import { Movement, Order, Stock } from "./entities";
+import { mesh } from "./mesh"; // +
+import { OrdersController } from "./orders.controller";
+import { MovementLog, Warehouse } from "./warehouse";
+
+@Module({
+  imports: [
+    TypeOrmModule.forRoot({ ...settings, autoLoadEntities: true }),
+    TypeOrmModule.forFeature([Movement, Order, Stock]),
+    MeshModule.forRoot(mesh), // +
+  ],
+  controllers: [OrdersController],
+  providers: [MovementLog, Warehouse],
+})
+export class AppModule {}
