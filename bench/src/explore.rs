@@ -30,6 +30,7 @@ pub(crate) fn templates(report: &mut Report, runs: usize) -> anyhow::Result<()> 
 fn meshctl(arguments: &[&str]) -> anyhow::Result<f64> {
     let mut command = Command::new(std::env::current_exe()?);
     command.arg("meshctl").args(arguments).stdin(Stdio::null()).current_dir(env!("CARGO_MANIFEST_DIR"));
+    command.env("SAGAMESH_NETWORK", "prefer-isolated");
     let begun = Instant::now();
     let ended = command.output()?;
     ensure!(ended.status.success(), "meshctl {}: {}", arguments.join(" "), String::from_utf8_lossy(&ended.stderr));

@@ -79,6 +79,9 @@ async fn main() -> anyhow::Result<ExitCode> {
     if arguments.first().is_some_and(|first| first == "meshctl") {
         return Ok(meshctl::outcome::exit_code(meshctl::cli::Cli::parse_from(arguments).run().await));
     }
+    if arguments.first().is_some_and(|first| first == sandbox::network::HOLDER_COMMAND) {
+        return Ok(meshctl::outcome::exit_code(meshctl::cli::Cli::parse_from(std::env::args()).run().await));
+    }
     if let Some(code) = sidecar::run_if_asked().await {
         return Ok(code);
     }

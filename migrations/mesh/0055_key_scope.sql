@@ -7,4 +7,5 @@ comment on column mesh.idempotency.scope is
 comment on column mesh.idempotency.credentials is
     'Salted digest of the secrets of the request, and of its credentials unless it had a user';
 
-alter type mesh.sent_request add attribute user_id text, add attribute credentials text;
+alter type mesh.sent_request add attribute user_id text, add attribute credentials text,
+    add attribute build text, add attribute source_digest text;

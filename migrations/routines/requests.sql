@@ -92,6 +92,20 @@ end
 $$;
 comment on function mesh.claim_requests is 'Begins the requests of a batch, except those that have to run alone';
 
+-- Gives a build its digest as `with_digest` in the crate `replay` does. Text that is neither is left out, as it would fail every request.
+create or replace function mesh.build_suffix(build text, digest text) returns text language plpgsql immutable as $$
+begin
+    if (length(build) <= 128 and build collate "C" ~ '^[A-Za-z0-9._+-]+$') is not true then
+        build := '0';
+    end if;
+    if length(digest) = 12 and digest collate "C" ~ '^[0-9a-fA-F]+$' and build collate "C" !~ 'src[.][0-9a-fA-F]{12}$' then
+        build := left(build, 111) || '+src.' || digest;
+    end if;
+    return '@' || build;
+end
+$$;
+comment on function mesh.build_suffix is 'The part of an emitter that names the build of a library, from its variables';
+
 -- Every request passes through it, alone and in a batch.
 create or replace function mesh.admit_request(service text, sent mesh.sent_request, out ticket jsonb, out answer text) language plpgsql as $$
 declare
@@ -144,7 +158,7 @@ begin
         recorded := '{' || concat_ws(',', '"mesh.route":' || to_json(sent.route), '"mesh.path":' || path, '"mesh.body":' || sent.body) || '}';
     end if;
     ticket := jsonb_strip_nulls(jsonb_build_object(
-        'service', service, 'subscriber', sent.operation, 'emitter', sent.operation,
+        'service', service, 'subscriber', sent.operation, 'emitter', sent.operation || mesh.build_suffix(sent.build, sent.source_digest),
         'root', coalesce(mesh.parse_uuid(sent.rerun), mesh.uuid_v7()), 'digest', digest, 'inherited', inherited,
         'traceparent', case when length(sent.traceparent) = 55 and sent.traceparent ~ '^00-[0-9a-f]+-[0-9a-f]+-[0-9a-f][0-9a-f]$'
                             then sent.traceparent end,

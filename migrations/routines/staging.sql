@@ -240,10 +240,10 @@ begin
                 and (not is_declared or exists (select from mesh.declared_event where starts_with(event_type, effect.event || '.')));
         else
             ordinal := ordinal + 1;
-            if is_declared and ticket ? 'root' and declared is distinct from array[ticket ->> 'emitter', (listed.sent).type] then
+            if is_declared and ticket ? 'root' and declared is distinct from array[ticket ->> 'subscriber', (listed.sent).type] then
                 effect.is_valid := exists (select from mesh.declared_event
-                                           where event_type = (listed.sent).type and ticket ->> 'emitter' = any (emitters));
-                declared := case when effect.is_valid then array[ticket ->> 'emitter', (listed.sent).type] end;
+                                           where event_type = (listed.sent).type and ticket ->> 'subscriber' = any (emitters));
+                declared := case when effect.is_valid then array[ticket ->> 'subscriber', (listed.sent).type] end;
             end if;
         end if;
         if effect.action = 'publish' and first_event.id is null then
@@ -294,7 +294,7 @@ begin
         when revision !~ '^[0-9]{1,4}$' then format('bad revision %L', left(revision, 200))
         when version.body is null then 'the body is not one JSON object'
         else coalesce(case when not mesh.is_plain_body(version.body::json) then mesh.body_problem(version.body::json) end,
-                      mesh.declaration_problem(version.event_type, case when ticket ? 'root' then ticket ->> 'emitter' end,
+                      mesh.declaration_problem(version.event_type, case when ticket ? 'root' then ticket ->> 'subscriber' end,
                                                version.body::json))
     end;
     if problem is not null then

@@ -190,7 +190,8 @@ async fn a_signup_undoes_its_stages_in_reverse_and_waits_for_each_undo() {
     assert_eq!(report["events_not_reached"], json!([]));
 }
 
-/// Each call of the signup notes its name in a file. The first one is allowed, and the second is not.
+/// Each call of the signup notes its name in a file. The first one is allowed, and the second is not. The request
+/// that leads to them needs a table of `--load`.
 async fn demo_requests_make_only_the_allowed_calls(project: &Project) {
     let settings = project.read("explore.json");
     let program = project.read("hosting.py");
@@ -198,12 +199,18 @@ async fn demo_requests_make_only_the_allowed_calls(project: &Project) {
     project.write("hosting.py", &program.replace("    return True", noting));
     set(project, "real_calls", json!(["hosting/register-domain"]));
 
-    let refused = project.expect(2, "explore").await.err;
+    let signups = project.read("signups.py");
+    let reading = "    tx.db.execute('table offer')\n    tx.publish(ev.SignupReceived";
+    project.write("signups.py", &signups.replace("    tx.publish(ev.SignupReceived", reading));
+    project.write("offers.sql", "create table offer ()");
+
+    let refused = project.expect(2, "explore --load signups=offers.sql").await.err;
     assert!(refused.contains(r#""real_calls": ["hosting/create-mailboxes"]"#), "{refused}");
     assert_eq!(project.read("called"), "SignupReceived\n");
 
     project.write("explore.json", &settings);
     project.write("hosting.py", &program);
+    project.write("signups.py", &signups);
 }
 
 #[tokio::test]

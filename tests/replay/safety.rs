@@ -3,6 +3,7 @@
 use std::fs;
 use std::io::ErrorKind;
 use std::net::TcpListener;
+use std::os::unix::fs::symlink;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
@@ -39,6 +40,51 @@ async fn a_replay_connects_to_no_address_from_the_environment_or_project() {
     let url = format!("nats://{address}");
     project.expect(2, &["replay", &flow("out_of_stock"), "--nats-url", &url]).await.assert_printed("takes no address");
     assert_eq!(outside.accept().unwrap_err().kind(), ErrorKind::WouldBlock);
+}
+
+/// A mock on loopback, which is only asked whether someone has connected.
+fn mock() -> (TcpListener, u16) {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    listener.set_nonblocking(true).unwrap();
+    let port = listener.local_addr().unwrap().port();
+    (listener, port)
+}
+
+#[tokio::test]
+async fn a_service_reaches_only_the_mocks_of_replay_env_unless_the_user_agrees() {
+    let ((provider, in_code), (stand_in, named)) = (mock(), mock());
+    let (project, file) = (project::loyalty(), flow("out_of_stock"));
+    let calls = format!(r#"for port in {in_code} {named}; do (: > /dev/tcp/127.0.0.1/$port); done; exec "$@""#);
+    let command = format!(
+        "replay_env = {{ BANK_URL = 'http://127.0.0.1:{named}' }}\ncommand = ['bash', '-c', '{calls}', 'bash', "
+    );
+    project.replace("mesh.toml", "command = [", &command);
+    let refusal = "pass `--network prefer-isolated`";
+
+    let mut replay = project.meshctl(&["replay", &file]);
+    let ended = replay.env_remove("SAGAMESH_NETWORK").output().await.unwrap();
+    let errors = String::from_utf8_lossy(&ended.stderr);
+    if ended.status.success() {
+        assert!(stand_in.accept().is_ok(), "{errors}");
+    } else {
+        assert!(errors.contains(refusal), "only a machine without namespaces may refuse: {errors}");
+    }
+    assert!(provider.accept().is_err(), "{errors}");
+
+    // On this PATH, the machine allows no namespace.
+    fs::create_dir(project.path("bin")).unwrap();
+    symlink("/bin/false", project.path("bin/unshare")).unwrap();
+    let without_namespaces = |flags: &[&str]| {
+        let mut replay = project.meshctl(&["replay", &file]);
+        let path = format!("{}:{}", project.path("bin"), std::env::var("PATH").unwrap());
+        replay.args(flags).env("PATH", path).env_remove("SAGAMESH_NETWORK");
+        replay
+    };
+    rig::expect(2, without_namespaces(&[])).await.assert_printed(refusal);
+    assert!(provider.accept().is_err());
+    let agreed = rig::expect(0, without_namespaces(&["--network", "prefer-isolated"])).await;
+    agreed.assert_printed("warning: the sandbox cannot have a network of its own");
+    assert!(provider.accept().is_ok());
 }
 
 /// The ids of a process's descendants.

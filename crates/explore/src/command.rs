@@ -10,7 +10,7 @@ use cli_base::output::say;
 use project::Project;
 use replay::{Capture, Flow, Header, Services};
 use sandbox::contracts::{Contracts, Findings};
-use sandbox::errors::{did_not_start, failed};
+use sandbox::errors::{did_not_start, exit_on_signal, failed};
 use sandbox::output::Output;
 use sandbox::servers::Servers;
 use sandbox::source::read_whole;
@@ -23,7 +23,7 @@ use crate::progress::Status;
 use crate::report::races::Races;
 use crate::report::{FlowReport, Report};
 use crate::runner::Runner;
-use crate::{Demo, Explore, coverage, races};
+use crate::{Demo, DemoSandbox, Explore, coverage, races};
 
 pub(crate) struct Command<'a> {
     arguments: &'a Explore,
@@ -49,13 +49,13 @@ impl<'a> Command<'a> {
     }
 
     pub(crate) async fn run(&mut self, demo: impl Demo) -> anyhow::Result<()> {
-        let Explore { files, load, no_build, budget, .. } = self.arguments;
+        let Explore { files, load, no_build, budget, network, .. } = self.arguments;
         let mut captures = self.captures(demo).await?;
         captures.iter_mut().flat_map(|(_, capture)| &mut capture.flows).for_each(crate::beginnings::drop_past);
         captures.iter().flat_map(|(_, capture)| &capture.flows).for_each(|flow| self.checks.calls.add(flow));
         self.status.set("starting the sandbox");
         let must_build = !no_build && !files.is_empty();
-        let mut servers = Servers::start(self.project, must_build, &[], load).await.map_err(did_not_start)?;
+        let mut servers = Servers::start(self.project, must_build, &[], load, network).await.map_err(did_not_start)?;
         let mut runner = Runner::open(&mut servers, self.status.clone()).await.map_err(did_not_start)?;
         if runner.services.is_empty() {
             return Err(Failure::usage("explore needs a service with a database, and with the runtime or a sidecar"));
@@ -92,9 +92,15 @@ impl<'a> Command<'a> {
     async fn captures(&self, demo: impl Demo) -> anyhow::Result<Vec<(PathBuf, Capture)>> {
         if self.arguments.files.is_empty() {
             self.status.set("running the demo requests");
-            let capture = demo(self.project, !self.arguments.no_build, self.checks.real_calls.clone()).await?;
+            let sandbox = DemoSandbox {
+                real_calls: self.checks.real_calls.clone(),
+                network: self.arguments.network.network().await?,
+                loads: self.arguments.load.clone(),
+            };
+            let capture = demo(self.project, !self.arguments.no_build, sandbox).await?;
             return Ok(vec![("the demo".into(), capture)]);
         }
+        let _exit = exit_on_signal()?;
         let contracts = Contracts::of(self.project, &self.checks.judge.catalogue)?;
         let read = |file: &PathBuf| {
             let capture = read_whole(file)?;

@@ -43,6 +43,7 @@ use client::with::With;
 use project::Project;
 use replay::Capture;
 use sandbox::load::Load;
+use sandbox::network::{Isolation, Network};
 use tokio_util::task::AbortOnDropHandle;
 
 use command::Command;
@@ -75,23 +76,42 @@ pub struct Explore {
     /// How often scheduled events of one type and key fire in an order, which bounds a recurring flow
     #[arg(long, value_name = "N", default_value_t = 1)]
     rounds: usize,
-    /// Run this SQL in a service's database before a flow is explored; may be repeated
-    ///
-    /// The demo requests are first captured without it. If they need its rows, capture the flow from `meshctl dev` instead.
+    /// Run this SQL in a service's database before the demo requests, and before a flow is explored; may be repeated
     #[arg(long, value_name = "SERVICE=FILE.sql")]
     load: Vec<Load>,
     /// Use the services' existing binaries instead of building them
     #[arg(long)]
     no_build: bool,
     #[command(flatten)]
+    network: Isolation,
+    #[command(flatten)]
     with: With,
 }
 
-/// Runs the demo requests of a project, and captures their flows. It is told whether to build the project first, and which outside
-/// calls it may make.
-pub trait Demo: AsyncFnOnce(&Project, bool, BTreeSet<String>) -> anyhow::Result<Capture> {}
+/// Runs the demo requests of a project, and captures their flows. It is told whether to build the project first.
+pub trait Demo: AsyncFnOnce(&Project, bool, DemoSandbox) -> anyhow::Result<Capture> {}
 
-impl<F: AsyncFnOnce(&Project, bool, BTreeSet<String>) -> anyhow::Result<Capture>> Demo for F {}
+impl<F: AsyncFnOnce(&Project, bool, DemoSandbox) -> anyhow::Result<Capture>> Demo for F {}
+
+/// The surroundings in which the demo requests run.
+#[derive(Debug, Clone)]
+pub struct DemoSandbox {
+    /// The only outside calls that are made, as `<service>/<subscriber>`.
+    pub real_calls: BTreeSet<String>,
+    /// The network of the services that make none.
+    pub network: Network,
+    /// The rows that the requests find.
+    pub loads: Vec<Load>,
+}
+
+impl DemoSandbox {
+    /// The network in which a service runs.
+    pub fn network_of(&self, service: &str) -> Network {
+        let makes_calls =
+            self.real_calls.iter().any(|call| call.split_once('/').is_some_and(|(own, _)| own == service));
+        if makes_calls { Network::default() } else { self.network.clone() }
+    }
+}
 
 impl Explore {
     /// Explores the flows and prints the report. Without files, `demo` captures them.
@@ -105,6 +125,8 @@ impl Explore {
         let project = self.with.project(selection.project_dir())?;
         let status = Status::default();
         let mut command = Command::new(&self, &project, status.clone())?;
+        // This may ask a question, which the status must not overwrite.
+        self.network.network().await?;
         // These are tasks of their own, because the search can compute for long without waiting for anything.
         let printing = AbortOnDropHandle::new(tokio::spawn(status.clone().keep_printing()));
         let interrupted = AbortOnDropHandle::new(tokio::spawn(wait_for_interrupt(Signals::new()?, status.clone())));

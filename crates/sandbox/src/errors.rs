@@ -1,9 +1,28 @@
 //! Gives the errors of a sandbox their exit codes, so that they are not taken for a flow that has failed.
 
 use std::path::Path;
+use std::time::Duration;
 
 use cli_base::outcome::Failure;
+use cli_base::output::say;
+use cli_base::signals::Signals;
 use replay::RunError;
+use tokio_util::task::AbortOnDropHandle;
+
+/// How long a command has after a signal to end by itself.
+const ENDS_WITHIN: Duration = Duration::from_secs(2);
+
+/// Until the result is dropped, Ctrl-C ends this process even while the command reads a large file or waits for an answer, and so
+/// does not see the signal. A sandbox's processes and files go with this process.
+pub fn exit_on_signal() -> std::io::Result<AbortOnDropHandle<()>> {
+    let mut signals = Signals::new()?;
+    Ok(AbortOnDropHandle::new(tokio::spawn(async move {
+        signals.end().await;
+        tokio::time::sleep(ENDS_WITHIN).await;
+        say("error: interrupted before the command finished");
+        std::process::exit(3);
+    })))
+}
 
 /// Wraps a start-up error as unreachable. A usage error is passed through unchanged.
 pub fn did_not_start(error: anyhow::Error) -> anyhow::Error {

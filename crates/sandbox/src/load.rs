@@ -18,7 +18,8 @@ const FINGERPRINT_BYTES: u64 = 1 << 20;
 /// A file for the database of a service.
 #[derive(Debug, Clone)]
 pub struct Load {
-    pub(crate) service: String,
+    /// The service whose database it fills.
+    pub service: String,
     pub(crate) file: PathBuf,
 }
 
@@ -55,7 +56,7 @@ impl Load {
     }
 
     /// Runs the SQL file with psql, so that pg_dump output works unchanged.
-    pub(crate) async fn run(&self, postgres: &Postgres, url: &str) -> anyhow::Result<()> {
+    pub async fn run(&self, postgres: &Postgres, url: &str) -> anyhow::Result<()> {
         let mut psql = Command::new(postgres.programs().join("psql"));
         psql.args(["--no-psqlrc", "--quiet", "--set=ON_ERROR_STOP=1", "--single-transaction", "--dbname", url]);
         psql.arg("--file").arg(&self.file).env_clear().env("PGCLIENTENCODING", "UTF8");

@@ -13,19 +13,22 @@ use project::nats::Declaration;
 use project::permissions::OPERATOR;
 use project::programs::{self, Launch};
 use project::{Project, Service, digest};
+use replay::Missing;
 use replay::builds::DIGEST_VARIABLE;
 use replay::protocol::SANDBOX_DATABASE_VARIABLE;
 use serde::Serialize;
 use tempfile::TempDir;
 use testkit::{Nats, NatsOptions, NatsUser, Postgres, PostgresOptions};
 
-use crate::dump::Dump;
+use crate::dump::{Dump, Template};
 use crate::load::Load;
+use crate::network::{Isolation, Network, Passage};
 use crate::ports::Port;
 use crate::replica::{Plan, Replica, probes};
 use crate::stepped::SteppedMesh;
-use crate::users::{nats_users, postgres_name};
+use crate::users::{Roles, nats_users, postgres_name};
 
+const RELOADED_WITHIN: std::time::Duration = std::time::Duration::from_secs(60);
 /// The NATS user that publishes captured events. No service can have this name.
 const INJECTOR: &str = "meshctl-replay";
 
@@ -33,6 +36,13 @@ const INJECTOR: &str = "meshctl-replay";
 #[derive(Debug)]
 pub struct Servers {
     postgres: Option<Postgres>,
+    network: Network,
+    /// Lets the services reach PostgreSQL.
+    _to_postgres: Option<Passage>,
+    /// Lets them reach the NATS server of the current mesh.
+    _to_nats: Option<Passage>,
+    /// The restored dumps, by service.
+    templates: BTreeMap<String, Template>,
     launches: Vec<Launch>,
     declaration: Declaration,
     loads: Vec<Load>,
@@ -63,14 +73,24 @@ pub struct Inputs {
     pub start: String,
     /// Whether its database is restored from a dump.
     pub has_dump: bool,
+    /// The parts of that dump which its database lacks.
+    pub not_restored: Vec<Missing>,
 }
 
 impl Servers {
     /// Builds or finds the project's programs, starts PostgreSQL if a service has a database, and restores the dumps.
-    pub async fn start(project: &Project, build: bool, dumps: &[Dump], loads: &[Load]) -> anyhow::Result<Self> {
+    pub async fn start(
+        project: &Project,
+        build: bool,
+        dumps: &[Dump],
+        loads: &[Load],
+        isolation: &Isolation,
+    ) -> anyhow::Result<Self> {
         let declaration = project.declaration()?;
+        let network = isolation.network().await?;
         let launches = if build { programs::build(project).await? } else { programs::find(project).await? };
         for service in &project.services {
+            network.let_out_to_mocks(service)?;
             for name in service.addresses_left_out() {
                 say(format_args!(
                     "{} does not get {name} in a sandbox; `replay_env` in mesh.toml can set it",
@@ -79,14 +99,23 @@ impl Servers {
             }
         }
         // The data does not outlive this process, so fsync is unnecessary.
+        let mut options = PostgresOptions::new().without_fsync();
+        if !dumps.is_empty() {
+            // A production database can be larger than this machine's memory.
+            options = options.on_disk();
+        }
         let postgres = match project.services.iter().any(|service| service.database) {
-            true => Some(Postgres::start(PostgresOptions::new().without_fsync()).await?),
+            true => Some(Postgres::start(options).await?),
             false => None,
         };
         let inputs = project.services.iter().map(|it| Ok((it.name.clone(), Inputs::of(it, dumps, loads)?)));
-        let servers = Self {
+        let mut servers = Self {
             inputs: inputs.collect::<anyhow::Result<_>>()?,
             postgres,
+            network,
+            _to_postgres: None,
+            _to_nats: None,
+            templates: BTreeMap::new(),
             launches,
             declaration,
             loads: loads.to_vec(),
@@ -95,10 +124,16 @@ impl Servers {
             mark: cli_base::clock::draw_id().as_u128() as u32,
         };
         if let Some(postgres) = &servers.postgres {
+            servers._to_postgres = servers.network.let_out(postgres.address())?;
             // A service loads its captured rows itself, without triggers and foreign keys.
             postgres.execute("grant set on parameter session_replication_role to public").await?;
             for dump in dumps {
-                dump.restore(postgres, &servers.template(dump.service()), servers.directory.path()).await?;
+                let template =
+                    dump.restore(postgres, &servers.template(dump.service()), servers.directory.path()).await?;
+                if let Some(inputs) = servers.inputs.get_mut(dump.service()) {
+                    inputs.not_restored.clone_from(&template.not_restored);
+                }
+                servers.templates.insert(dump.service().to_owned(), template);
             }
         }
         Ok(servers)
@@ -115,6 +150,7 @@ impl Servers {
         let injector = NatsUser::new(INJECTOR).publish(["evt.>"]).subscribe(["_INBOX.>"]);
         let users = nats_users(&self.declaration.users).into_iter().chain([injector]);
         let nats = Nats::start(NatsOptions::new().default_sync().users(users).tokens()).await?;
+        self._to_nats = self.network.let_out(nats.address())?;
         // Do not report a lost connection: this process stops the server itself.
         let operator =
             Broker::connect_with(&Target::of_run(record(&nats, &[])?, "the sandbox"), OPERATOR, || ()).await?;
@@ -136,12 +172,30 @@ impl Servers {
             for load in &self.loads {
                 load.run(
                     postgres,
-                    &postgres.url_for(&postgres_name(&load.service), &self.database(&load.service, self.runs)),
+                    &postgres.url_for(&self.roles(&load.service).owner, &self.database(&load.service, self.runs)),
                 )
                 .await?;
             }
         }
         Ok(mesh)
+    }
+
+    /// As [`Servers::open`], but PostgreSQL counts the use of tables only once the services are ready. A session reports its
+    /// counters late, so what a service reads as it starts would pass for a part of its first step.
+    pub async fn open_to_count_steps(&mut self) -> anyhow::Result<SteppedMesh> {
+        self.count_usage("off").await?;
+        let mesh = self.open().await?;
+        self.count_usage("on").await?;
+        Ok(mesh)
+    }
+
+    async fn count_usage(&self, setting: &str) -> anyhow::Result<()> {
+        let Some(postgres) = &self.postgres else { return Ok(()) };
+        postgres.execute(&format!("alter system set track_counts = {setting}")).await?;
+        postgres.execute("select pg_reload_conf()").await?;
+        // The server has told all sessions by the time that it starts one with the new setting.
+        let check = format!("select 1 / (current_setting('track_counts') = '{setting}')::integer");
+        Ok(testkit::wait::until("the new setting", RELOADED_WITHIN, || postgres.execute(&check)).await?)
     }
 
     /// The streams and consumers that each mesh gets.
@@ -175,25 +229,26 @@ impl Servers {
             nats_url: nats.url(),
             nats_creds: nats.creds_file(name)?.to_owned(),
             logs: files,
+            network: self.network.clone(),
         };
         plan.env.push((DIGEST_VARIABLE.into(), self.inputs[name].digest.clone().into()));
         if let Some(postgres) = self.postgres.as_ref().filter(|_| launch.service.database) {
             let (previous, database) = (self.database(name, self.runs - 1), self.database(name, self.runs));
             postgres.execute(&format!("drop database if exists {previous} with (force)")).await?;
-            if self.inputs[name].has_dump {
-                let (template, role) = (self.template(name), postgres_name(name));
-                let copy =
-                    format!(r#"create database {database} template {template} owner "{role}" strategy file_copy"#);
-                postgres.execute(&copy).await?;
+            let Roles { owner, serving } = self.roles(name);
+            match self.templates.get(name) {
+                Some(template) => template.copy(postgres, &database).await?,
+                None => postgres.create_role_database(&owner, &database).await?,
             }
-            postgres.create_role_database(&postgres_name(name), &database).await?;
-            plan.database_url = Some(postgres.url_for(&postgres_name(name), &database));
+            let serving_url = postgres.url_for(&serving, &database);
+            plan.database_url = Some(postgres.url_for(&owner, &database));
             plan.env.push((SANDBOX_DATABASE_VARIABLE.into(), database.into()));
             plan.migrate_relay().await?;
             if self.runs == 1 {
                 plan.check_sandbox_database().await?;
             }
             plan.migrate_own().await?;
+            plan.database_url = Some(serving_url);
         }
         let port = Port::take(None)?;
         if let Some(sidecar) = plan.sidecar(&port)? {
@@ -202,6 +257,13 @@ impl Servers {
         // Use `relay`, because `serve` would answer the replay requests meant for the service.
         let relay = plan.relay("relay")?.map(|relay| relay.begin(Port::take(None)?)).transpose()?;
         Ok((plan.begin(port)?, relay))
+    }
+
+    fn roles(&self, service: &str) -> Roles {
+        match self.templates.get(service) {
+            Some(template) => template.roles.clone(),
+            None => Roles { owner: postgres_name(service), serving: postgres_name(service) },
+        }
     }
 
     fn database(&self, service: &str, run: u64) -> String {
@@ -234,6 +296,7 @@ impl Inputs {
             digest: service.digest(&not_code),
             start: if files.is_empty() { name.clone() } else { format!("{name} on {}", digest::of_parts(files)) },
             has_dump: dumps.iter().any(|dump| dump.service() == name),
+            not_restored: Vec::new(),
         })
     }
 }

@@ -3,6 +3,15 @@
 use project::nats::User;
 use testkit::{NatsUser, Postgres};
 
+/// The roles of a service in PostgreSQL. Unless a dump shows two, both are the same.
+#[derive(Debug, Clone)]
+pub(crate) struct Roles {
+    /// It owns the tables, and runs the migrations.
+    pub(crate) owner: String,
+    /// It runs the handlers.
+    pub(crate) serving: String,
+}
+
 /// Converts the declared users for the test kit, which generates their keys.
 pub fn nats_users(users: &[User]) -> Vec<NatsUser> {
     users.iter().map(nats_user).collect()

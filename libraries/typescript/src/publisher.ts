@@ -1,5 +1,6 @@
 // Publishes in a transaction that the application has opened itself.
 
+import { BUILD } from "./build.ts";
 import { call, tryTransaction } from "./database.ts";
 import type { Context, Effect, RequestTx } from "./effects.ts";
 import type { AnyEvent } from "./event.ts";
@@ -36,7 +37,7 @@ export function declarePublisher<Db, Declared extends AnyEvent>(
       let hasPublished = false;
       try {
         await checkSandbox((text) => database.query(db, text, []));
-        const request = JSON.stringify({ operation: name, recorded: false, context, traceparent, rerun });
+        const request = JSON.stringify({ operation: name, recorded: false, context, traceparent, rerun, ...BUILD });
         const { seed } = await call<Db, { seed: string }>(database, db, "claim_request", request);
         const claim = { database, db, seed };
         const run = () => runPublisher(claim, emitter, context, work);

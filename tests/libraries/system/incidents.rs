@@ -5,6 +5,7 @@ mod dumps;
 mod giving_up;
 mod providers;
 mod released;
+mod restores;
 mod rows;
 mod sound;
 mod tables;
@@ -42,7 +43,7 @@ impl Incident {
         edits.iter().for_each(|(from, to)| project.replace(&format!("library/{file}"), from, to));
         let mut probe = Probe::prepare((project, folder), adapter, command, &[]).await;
         let digest = probe.project.expect(0, "digest probe").await.out;
-        probe.project.variables.push(("SAGAMESH_DIGEST", digest.trim().into()));
+        probe.set_variable("SAGAMESH_DIGEST", digest.trim());
         Self { replica: probe.start().await, probe, source: format!("library/{file}") }
     }
 

@@ -6,7 +6,6 @@ mod events;
 mod requests;
 mod timers;
 
-use std::collections::BTreeSet;
 use std::fmt;
 use std::path::{Path, PathBuf};
 
@@ -17,6 +16,7 @@ use cli_base::signals::Signals;
 use client::broker::Broker;
 use client::target::Target;
 use client::with::With;
+use explore::DemoSandbox;
 use project::Project;
 use project::permissions::OPERATOR;
 use serde::Serialize;
@@ -86,19 +86,19 @@ impl DemoMesh for DevMesh {
 }
 
 fn options(logs: &Path, declaration: Folders, build: bool) -> Options {
-    Options { data: None, logs: logs.to_owned(), replicas: 1, declaration, build, demo_data: true, real_calls: None }
+    Options { data: None, logs: logs.to_owned(), replicas: 1, declaration, build, demo_data: true, exploring: None }
 }
 
-/// Runs the demo's requests on a mesh of their own, and captures all their flows. It fails at an outside call that is not among the
-/// `real_calls`.
+/// Runs the demo's requests on a mesh of their own, and captures all their flows. It fails at an outside call that `sandbox`
+/// does not allow.
 pub(crate) async fn capture_all(
     project: &Project,
     build: bool,
-    real_calls: BTreeSet<String>,
+    sandbox: DemoSandbox,
 ) -> anyhow::Result<::replay::Capture> {
     requests::check(project)?;
     let folder = testkit::scratch::dir("demo")?;
-    let options = Options { real_calls: Some(real_calls), ..options(folder.path(), Folders::default(), build) };
+    let options = Options { exploring: Some(sandbox), ..options(folder.path(), Folders::default(), build) };
     let mesh = DevMesh::start(project, &options).await?;
     let flows = if project.demo.is_shop() {
         shop::run_demo(&mesh).await?.flows

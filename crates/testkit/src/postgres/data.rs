@@ -1,6 +1,7 @@
-//! Data directories: initialised once per version and account, copied for each server.
+//! Data directories: initialised once per build and account, copied for each server.
 
 use std::fs::{self, Permissions};
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::os::unix::fs::{PermissionsExt, chown};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
@@ -76,7 +77,7 @@ pub(super) fn remove_remains(data: &Path) {
 /// The directory that servers are copied from.
 fn template(programs: &PostgresPrograms, account: Option<&Account>) -> Result<PathBuf> {
     let owner = account.map_or("self".to_owned(), |account| account.name.clone());
-    cache::once(&format!("initdb-{}-{owner}", programs.version), |partial| {
+    cache::once(&format!("initdb-{}-{:016x}-{owner}", programs.version, build_of(programs)?), |partial| {
         own(partial, account).map_err(Error::io("hand the template over to the account that runs PostgreSQL"))?;
         let mut initdb = Command::new(programs.directory.join("initdb"));
         initdb.arg("--pgdata").arg(partial).args(["--username", SUPERUSER, "--encoding", "UTF8", "--locale", "C"]);
@@ -91,6 +92,15 @@ fn template(programs: &PostgresPrograms, account: Option<&Account>) -> Result<Pa
         let stderr = String::from_utf8_lossy(&output.stderr);
         Err(Error::Unusable(format!("initdb in {} failed: {}", partial.display(), stderr.trim())))
     })
+}
+
+/// Tells the builds of one version apart. A data directory has the collations of the build that made it, such as those of ICU.
+fn build_of(programs: &PostgresPrograms) -> Result<u64> {
+    let server = programs.directory.join("postgres");
+    let file = fs::metadata(&server).map_err(Error::io(format!("look at {}", server.display())))?;
+    let mut hasher = DefaultHasher::new();
+    (server, file.len(), file.modified().ok()).hash(&mut hasher);
+    Ok(hasher.finish())
 }
 
 /// Copies a data directory, giving every file to `account`.
@@ -119,4 +129,23 @@ pub(super) fn certificates(directory: &Path, account: Option<&Account>) -> Resul
 
 fn chown_to(path: &Path, account: Option<&Account>) -> std::io::Result<()> {
     account.map_or(Ok(()), |account| chown(path, Some(account.uid), Some(account.gid)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::install::Version;
+
+    #[test]
+    fn two_builds_of_one_version_have_a_template_each() {
+        let folder = tempfile::tempdir().unwrap();
+        let programs = PostgresPrograms { directory: folder.path().to_owned(), version: Version::new(18, 6, 0) };
+        let install = |content: &str| {
+            fs::write(folder.path().join("postgres"), content).unwrap();
+            build_of(&programs).unwrap()
+        };
+        let first = install("plain");
+        assert_eq!(build_of(&programs).unwrap(), first);
+        assert_ne!(install("with ICU"), first);
+    }
 }

@@ -48,7 +48,7 @@ pub(super) struct Launcher {
 
 impl Launcher {
     pub(super) async fn prepare(programs: PostgresPrograms, options: PostgresOptions) -> Result<Launcher> {
-        let home = Home::open(options.home.as_deref(), "postgres", options.without_fsync)?;
+        let home = Home::open(options.home.as_deref(), "postgres", options.is_in_memory())?;
         let disk = match options.disk_bytes {
             Some(bytes) => Some(SmallDisk::mount(&home.path().join("disk"), bytes).await?),
             None => None,
@@ -99,7 +99,7 @@ impl Launcher {
             "max_connections=200".to_owned(),
             "log_min_messages=warning".to_owned(),
         ];
-        if self.options.without_fsync {
+        if self.options.is_in_memory() {
             // The data is in memory, so keep the WAL small.
             settings.extend(["min_wal_size=32MB".to_owned(), "max_wal_size=64MB".to_owned()]);
             if self.programs.version.major >= 18 {
@@ -240,6 +240,12 @@ mod tests {
         let (mut launcher, stranger) = launcher(PostgresOptions::new().without_fsync()).await;
         let _server = launcher.launch_anywhere().await.unwrap();
         assert_ne!(launcher.port.number(), stranger.local_addr().unwrap().port());
+    }
+
+    #[tokio::test]
+    async fn data_on_disk_stays_out_of_memory_without_fsync() {
+        let (launcher, _) = launcher(PostgresOptions::new().without_fsync().on_disk()).await;
+        assert!(launcher.data().starts_with(crate::guard::scratch().unwrap().disk));
     }
 
     #[tokio::test]

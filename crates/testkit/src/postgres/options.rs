@@ -8,6 +8,7 @@ pub struct PostgresOptions {
     pub(super) home: Option<PathBuf>,
     pub(super) port: Option<u16>,
     pub(super) without_fsync: bool,
+    pub(super) on_disk: bool,
     pub(super) major: Option<u32>,
     pub(super) settings: Vec<(String, String)>,
     pub(super) mutual_tls: bool,
@@ -46,6 +47,16 @@ impl PostgresOptions {
     pub fn without_fsync(mut self) -> PostgresOptions {
         self.without_fsync = true;
         self
+    }
+
+    /// Keeps the files in the temporary directory even [without `fsync`](Self::without_fsync), for data that may not fit in memory.
+    pub fn on_disk(mut self) -> PostgresOptions {
+        self.on_disk = true;
+        self
+    }
+
+    pub(super) fn is_in_memory(&self) -> bool {
+        self.without_fsync && !self.on_disk
     }
 
     /// Turns `synchronous_commit` off, so that a crash loses the latest commits.

@@ -6,6 +6,7 @@ from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from typing import Any, Generic
 from uuid import UUID
 
+from ._build import BUILD
 from ._database import call, drive
 from ._effects import Db, Emitter, Publishes, Tx
 from ._found_rows import find_rows, record_rows
@@ -75,6 +76,7 @@ async def publishing(
         "context": dict(context or {}),
         "traceparent": traceparent(),
         "rerun": rerun.id if rerun else None,
+        **BUILD,
     }
     has_published = False
     try:

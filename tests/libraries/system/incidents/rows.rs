@@ -126,6 +126,8 @@ async fn todays_failure_of_a_saga_that_has_outlived_the_stream_replays_with_and_
     drop(observer);
     incident.capture("old").await;
     assert!(!project.read("flow.jsonl").contains("probe.subscribed.v1"));
+    let has_digest = |line: &str| line.contains("probe.subscribed.v1") && line.contains("@0+src.");
+    assert!(project.read("observed.jsonl").lines().any(has_digest), "a request's event has the digest of its code");
     project.expect(0, "replay flow.jsonl observed.jsonl").await;
     // The dump's saga state is left out, and its rows are older than those that the last step found.
     project.expect(0, "capture old --raw --output raw.jsonl").await;

@@ -3,5 +3,6 @@ import { explore } from "sagamesh/testing";
 
 // Runs the demo requests of mesh.toml on all services, in every order of their deliveries and of the deadline.
 await test("every order of a trip ends well", async () => {
-  await explore();
+  // Where a sandbox cannot have a network of its own, the test runs without one, because it cannot ask.
+  await explore(["--network", "prefer-isolated"]);
 });

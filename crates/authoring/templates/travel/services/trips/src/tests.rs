@@ -45,5 +45,6 @@ async fn the_captured_flow_replays() {
 /// Runs the demo requests of `mesh.toml` on all services, in every order of their deliveries and of the deadline.
 #[test]
 fn every_order_of_a_trip_ends_well() -> anyhow::Result<()> {
-    mesh::testing::explore(&[])
+    // Where a sandbox cannot have a network of its own, the test runs without one, because it cannot ask.
+    mesh::testing::explore(&["--network", "prefer-isolated"])
 }
