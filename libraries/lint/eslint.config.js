@@ -2,7 +2,7 @@ import js from "@eslint/js";
 import typescript from "typescript-eslint";
 
 export default [
-  { ignores: ["**/dist", "**/prisma/client", "**/vendor"] },
+  { ignores: ["**/dist", "**/prisma/client"] },
   js.configs.recommended,
   ...typescript.configs.recommended,
   {

@@ -1,13 +1,34 @@
 //! Tests `init` and `new` in TypeScript and Python, without installing anything. The program `scaffold` runs what they write.
 
-use rig::{Project, checkout};
+use std::fs;
+use std::path::Path;
+
+use rig::{Project, checkout, library};
+use serde_json::Value;
 
 use super::described::files;
+use crate::suite::language::succeeds;
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
+/// Compares the unpacked wheel in the working directory with the library in the folder that it is given.
+const CHECK_WHEEL: &str = r#"
+import base64, hashlib, importlib.metadata, pathlib, sys, tomllib
+source = pathlib.Path(sys.argv[1])
+project = tomllib.loads((source / "pyproject.toml").read_text())["project"]
+[wheel] = importlib.metadata.distributions(path=["."])
+extras = [f'{it} ; extra == "{extra}"' for extra, all in project["optional-dependencies"].items() for it in all]
+assert sorted(wheel.requires) == sorted(project["dependencies"] + extras), wheel.requires
+assert (wheel.name, wheel.version) == (project["name"], project["version"])
+assert [(it.group, it.value) for it in wheel.entry_points] == [("pytest11", "sagamesh.testing.plugin")]
+for file in (it for it in wheel.files if it.name != "RECORD"):
+    digest = base64.urlsafe_b64encode(hashlib.sha256(file.read_binary()).digest())
+    assert file.hash.value == digest.decode().rstrip("="), file
+modules = {str(it.relative_to(source / "src")) for it in (source / "src").rglob("*.py")}
+assert modules | {"sagamesh/py.typed"} == {str(it) for it in wheel.files if it.parts[0] == "sagamesh"}
+"#;
 
 #[tokio::test]
-async fn a_package_gets_its_library_from_a_release_or_from_meshctl_and_never_by_name() {
+async fn a_package_gets_its_library_from_the_files_of_a_release_and_never_by_name() {
     let project = Project::without_cargo();
     let wheel = format!("sagamesh-{VERSION}-py3-none-any.whl");
     project.write(&format!("release/{wheel}"), "packed");
@@ -17,12 +38,48 @@ async fn a_package_gets_its_library_from_a_release_or_from_meshctl_and_never_by_
     assert!(project.read("a/.gitattributes").contains("/generated/** linguist-generated"));
     project.expect(2, "init b --language typescript --mesh release --no-sync").await;
     assert!(!project.root.join("b").exists());
+}
 
-    project.expect(0, "init b --language typescript --no-sync").await;
-    let index = std::fs::read_to_string(checkout("libraries/typescript/src/index.ts")).unwrap();
-    assert_eq!(project.read("b/vendor/sagamesh/src/index.ts"), format!("// @ts-nocheck\n{index}"));
-    assert!(!project.read("b/vendor/sagamesh/package.json").contains("devDependencies"));
-    assert!(project.read("b/package.json").contains(r#""sagamesh": "file:vendor/sagamesh""#));
+/// Python's own modules read the wheel here, and tar the package for npm.
+#[tokio::test]
+async fn the_library_is_one_ordinary_package_with_the_same_bytes_every_time() {
+    let project = Project::without_cargo();
+    for language in ["python", "typescript"] {
+        let mut copies = Vec::new();
+        for folder in [language.to_owned(), format!("other/{language}")] {
+            project.expect(0, &format!("init {folder} --language {language} --no-sync")).await;
+            copies.push(Vec::from_iter(files(&project.root.join(folder).join("vendor")).into_values()));
+        }
+        assert!(copies[0].len() == 1 && copies[0] == copies[1], "{language}");
+    }
+
+    let site = library::unpack(&project.root.join("python"));
+    succeeds(
+        &project,
+        &site,
+        &format!("python3 - '{}' <<'END'\n{CHECK_WHEEL}END", checkout("libraries/python").display()),
+    )
+    .await;
+
+    assert!(project.read("typescript/package.json").contains(&format!("\"file:vendor/sagamesh-{VERSION}.tgz\"")));
+    let package = library::unpack(&project.root.join("typescript")).join("sagamesh");
+    let read = |folder: &Path| fs::read_to_string(folder.join("package.json")).unwrap().parse::<Value>().unwrap();
+    let (source, packed) = (read(&checkout("libraries/typescript")), read(&package));
+    assert!(packed["devDependencies"].is_null() && packed["peerDependencies"] == source["peerDependencies"]);
+    for entry_point in source["exports"].as_object().unwrap().keys() {
+        for condition in ["require", "default"] {
+            let script = package.join(packed["exports"][entry_point][condition].as_str().unwrap());
+            assert!(script.is_file() && script.with_extension("d.ts").is_file(), "{}", script.display());
+        }
+    }
+    for (path, bytes) in files(&package) {
+        let name = path.to_str().unwrap();
+        assert!(!name.ends_with(".ts") || name.ends_with(".d.ts"), "{name} is a source");
+        assert!(
+            !name.ends_with(".js") || !String::from_utf8(bytes).unwrap().contains(".ts\""),
+            "{name} imports a source"
+        );
+    }
 }
 
 #[tokio::test]

@@ -15,6 +15,7 @@ use crate::MESHCTL;
 use crate::suite::language::{add_to_python_path, empty_project, succeeds};
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
+const WHEEL: &str = concat!("vendor/sagamesh-", env!("CARGO_PKG_VERSION"), "-py3-none-any.whl");
 const LANGUAGES: [&str; 3] = ["rust", "python", "typescript"];
 const RELEASE_0_2: &str = "2204bfe";
 const RELEASE_0_3: &str = "48d61dc";
@@ -75,16 +76,17 @@ fn without_lowest_version(line: &str) -> String {
 fn essentials(root: &Path) -> BTreeMap<String, String> {
     let essential = |(path, bytes): (PathBuf, Vec<u8>)| {
         let name = path.strip_prefix(root).unwrap().to_str().unwrap().to_owned();
-        let text = String::from_utf8(bytes).unwrap();
+        let text = String::from_utf8_lossy(&bytes).into_owned();
         let ends_with = |endings: &[&str]| endings.iter().any(|ending| name.ends_with(ending));
         let text = if ["contracts/", "helm/", "nats/"].iter().any(|synced| name.starts_with(synced))
             || ends_with(&["explore.json", "explore.test.ts", "test_explore.py"])
         {
             return None;
         } else if name.starts_with("vendor/") {
-            text
+            project::contracts::folder::hash(&bytes)
         } else if ends_with(&["ignore"]) {
-            let mut lines = Vec::from_iter(text.lines());
+            // An upgrade removes no pattern.
+            let mut lines = Vec::from_iter(text.lines().filter(|line| *line != "/vendor/*/build"));
             lines.sort_unstable();
             lines.join("\n")
         } else if ends_with(&["mails.py", "mails.ts", "mails/src/main.rs", "Cargo.toml"]) {
@@ -117,12 +119,10 @@ async fn a_project_of_each_release_becomes_like_a_new_one() {
     let releases = Vec::from_iter(releases.filter(|release| archive(release).exists()));
     assert!(releases.len() >= 2, "{releases:?}");
     for release in &releases {
-        // A release keeps its library until the workspace has the next version.
+        // A release keeps its crates until the workspace has the next version.
         let lock = unpack(Project::without_cargo(), release, "rust").await.read("Cargo.lock");
-        if lock.contains(&format!("name = \"mesh\"\nversion = \"{VERSION}\"")) {
-            continue;
-        }
-        for language in LANGUAGES {
+        let has_this_version = lock.contains(&format!("name = \"mesh\"\nversion = \"{VERSION}\""));
+        for language in LANGUAGES.into_iter().filter(|language| *language != "rust" || !has_this_version) {
             let project = unpack(Project::without_cargo(), release, language).await;
             let report = upgrade(&project, &format!("--mesh {REPOSITORY}#today")).await;
             assert!(each(&report["by_hand"], "path").is_empty(), "{report:#}");
@@ -143,7 +143,9 @@ async fn sync_warns_of_an_old_library_until_the_upgrade_has_replaced_it() {
     add_to_python_path(&mut project, library);
     let manifest = "[project]\nname = 'travel'\n[services.mails]\nsubscribers = 'generated/mails.toml'\n";
     let command = "['python3', '-m', 'services.mails']";
-    project.write("mesh.toml", &format!("{manifest}command = {command}\ndescribe = {command}\n"));
+    let commands = format!("build = ['sh', 'build.sh']\ncommand = {command}\ndescribe = {command}\n");
+    project.write("mesh.toml", &format!("{manifest}{commands}"));
+    project.write("build.sh", "[ ! -f vendor/*.whl ] || python3 -m zipfile -e vendor/*.whl vendor/sagamesh/src");
     let warnings = project.expect(0, "sync").await.err;
     assert!(warnings.contains("the library of mails: it reports no version"), "{warnings}");
 
@@ -172,7 +174,7 @@ async fn edits_names_and_line_endings_are_kept() {
     let dockerfile = project.read("Dockerfile");
     assert!(dockerfile.contains("RUN ours\r\n") && dockerfile.contains("=renamed\r\nARG COMMAND"), "{dockerfile}");
     let requirements =
-        "\u{feff}./vendor/sagamesh\r\nstripe==1\r\n# The dependencies in pyproject.toml.\r\n--editable .\r\n";
+        format!("\u{feff}./{WHEEL}\r\nstripe==1\r\n# The dependencies in pyproject.toml.\r\n--editable .\r\n");
     assert_eq!(project.read("requirements.txt"), requirements);
 }
 
@@ -181,13 +183,45 @@ async fn a_dockerfile_that_installs_first_and_an_exception_for_git_keep_working(
     let project = unpack(Project::without_cargo(), RELEASE_0_2, "python").await;
     project.replace("Dockerfile", "COPY . .\n", "COPY requirements.txt .\nCOPY vendor vendor\n");
     project.write(".gitignore", &(project.read(".gitignore") + "!.env.defaults\n"));
-    let requirements = project.read("requirements.txt");
+    let requirements = project.read("requirements.txt").replace("vendor/sagamesh", WHEEL);
     let report = upgrade(&project, "").await;
     assert!(each(&report["by_hand"], "path").contains(&"requirements.txt"), "{report:#}");
     assert_eq!(project.read("requirements.txt"), requirements);
 
     let git = "git init --quiet && git check-ignore .env.local .env.defaults && git check-attr eol build.sh";
     assert_eq!(succeeds(&project, &project.root, git).await, ".env.local\nbuild.sh: eol: lf\n");
+}
+
+#[tokio::test]
+async fn the_dependencies_do_not_move_into_the_pyproject_of_another_tool() {
+    for tables in ["[tool.poetry]\npackage-mode = false\n", "[build-system]\nbuild-backend = 'hatchling.build'\n"] {
+        let project = unpack(Project::without_cargo(), RELEASE_0_3, "python").await;
+        project.replace("pyproject.toml", "[tool.ruff]\n", &format!("{tables}\n[tool.ruff]\n"));
+        let pyproject = project.read("pyproject.toml");
+        let requirements = project.read("requirements.txt").replace("vendor/sagamesh", WHEEL);
+        let report = upgrade(&project, "").await;
+        assert!(each(&report["by_hand"], "task")[0].contains("another tool"), "{report:#}");
+        assert_eq!((project.read("pyproject.toml"), project.read("requirements.txt")), (pyproject, requirements));
+    }
+}
+
+#[tokio::test]
+async fn an_application_gets_the_new_library_and_keeps_its_other_files() {
+    let project = unpack(Project::without_cargo(), RELEASE_0_3, "python").await;
+    project.replace("mesh.toml", "build = [\"sh\", \"build.sh\"]\n", "");
+    project.write("requirements.txt", "flask\n-e ./vendor/sagamesh[psycopg]\n");
+    project.write("Dockerfile", "FROM python\nCOPY vendor/sagamesh vendor/sagamesh\n");
+    project.write(".gitignore", "");
+    let mut expected = files(&project.root);
+
+    let report = project.json(0, "upgrade --yes").await;
+    assert_eq!(each(&report["steps"], "step"), ["library"]);
+    assert_eq!(each(&report["by_hand"], "path"), ["Dockerfile", "."]);
+    assert!(report["synced"].is_null(), "the library has to be installed first: {report:#}");
+    expected.retain(|path, _| !path.starts_with(project.root.join("vendor")));
+    expected.insert(project.root.join("requirements.txt"), format!("flask\n./{WHEEL}[psycopg]\n").into_bytes());
+    let mut upgraded = files(&project.root);
+    assert!(upgraded.remove(&project.root.join(WHEEL)).is_some() && upgraded == expected);
 }
 
 #[tokio::test]
@@ -201,7 +235,7 @@ async fn an_edited_library_stays_and_a_skipped_step_is_offered_again() {
     assert!(files(&project.root.join("vendor")) == library);
 
     fs::remove_dir_all(project.root.join("vendor/sagamesh")).unwrap();
-    assert_eq!(each(&upgrade(&project, "").await["steps"], "step"), ["library", "ignore-files"]);
+    assert_eq!(each(&upgrade(&project, "").await["steps"], "step"), ["library", "build-files", "ignore-files"]);
 }
 
 #[tokio::test]

@@ -56,6 +56,7 @@ pub(crate) fn stage(staging: &Path, build: Build) -> anyhow::Result<String> {
     // Run the quick steps first, so that they fail before the long build.
     stage_data(&prefix)?;
     programs::install(&PROGRAMS, &prefix.join("bin"), build)?;
+    libraries::pack(&prefix)?;
     for (shell, file) in COMPLETIONS {
         let script = tree::output(Command::new(prefix.join("bin/meshctl")).args(["completions", shell]))?;
         fs::write(with_folder(prefix.join(file))?, script)?;
@@ -84,8 +85,7 @@ pub(crate) fn stage_data(prefix: &Path) -> anyhow::Result<()> {
     // Projects name their runtime by a path below `share/event-mesh`, so that folder keeps its name.
     copy_sources(&prefix.join("share/event-mesh/source"))?;
     fs::copy(tree::root().join("LICENSE"), prefix.join("LICENSE")).context("cannot copy LICENSE")?;
-    package_charts(&prefix.join("share/event-mesh/charts"))?;
-    libraries::pack(&prefix.join(libraries::FOLDER))
+    package_charts(&prefix.join("share/event-mesh/charts"))
 }
 
 /// Copies the whole workspace, since Cargo needs every member's manifest to use any of them. Copies only files that git tracks,

@@ -1,6 +1,6 @@
 //! Makes a project in the target directory for each system of `bench/libraries`.
 //!
-//! The libraries are taken from the checkout at each start of the benchmark. The programs can import only what a new project
+//! The libraries are those of the checkout, and are installed anew at each start. The programs can import only what a new project
 //! installs: a library would use OpenTelemetry, for example, if it found it.
 
 use std::fmt::Write;
@@ -18,8 +18,6 @@ use super::packages::Python;
 use super::system::{NODE_FLAG, finish, meshctl};
 
 const CHECKOUT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
-const TYPESCRIPT_LIBRARY: [&str; 6] =
-    ["src", "scripts", "package.json", "tsconfig.json", "tsconfig.build.json", "README.md"];
 /// The dependencies of a new project in TypeScript, besides the library.
 const NODE_PACKAGES: [&str; 3] = ["pg", "tsx", "zod"];
 
@@ -67,16 +65,15 @@ pub(super) async fn install(systems: &[Kind]) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Builds the package as it is published, since `tsx` would compile the library's source to slower code.
+/// Takes the package that a new project gets, since `tsx` would compile the library's source to slower code.
 async fn typescript(folder: &Path) -> anyhow::Result<Runtime> {
     let read = |file: &str| fs::read_to_string(Path::new(CHECKOUT).join("libraries/typescript").join(file));
     let packages = install::node_packages(&read("package.json")?, &read("package-lock.json")?).await?;
-    let (node, build, modules) = (install::node().await?, folder.join("build"), folder.join("node_modules"));
-    copy("libraries/typescript", &TYPESCRIPT_LIBRARY, &build).await?;
-    symlink(&packages, build.join("node_modules"))?;
-    finish(Program::new("build", &node).args(["--import", "tsx", "scripts/build.ts"]).current_dir(&build)).await?;
-    fs::create_dir(&modules)?;
-    fs::rename(build.join("dist"), modules.join("sagamesh"))?;
+    let (node, modules) = (install::node().await?, folder.join("node_modules"));
+    fs::create_dir_all(modules.join("sagamesh"))?;
+    let unpack = r#""$0" meshctl init new --language typescript --no-sync &&
+                    tar -xzf new/vendor/*.tgz --strip-components=1 -C node_modules/sagamesh"#;
+    finish(Program::new("init", "sh").args(["-c", unpack]).arg(std::env::current_exe()?).current_dir(folder)).await?;
     for name in NODE_PACKAGES {
         symlink(packages.join(name), modules.join(name))?;
     }

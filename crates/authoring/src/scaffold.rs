@@ -61,7 +61,7 @@ enum Part {
     /// Add a subscriber, with a test
     ///
     /// In Rust it also gets a table. In TypeScript and Python it goes into the file that `describe` in mesh.toml names, where the
-    /// service must be called `mesh`.
+    /// service must be called `mesh`. If `describe` names no source file, you get only the type of the event.
     Subscriber(subscriber::NewSubscriber),
     /// Add a saga that waits for several events, with a deadline, compensation and a test
     Saga(saga::NewSaga),
@@ -107,6 +107,12 @@ impl New {
         format.print(&report)?;
         Ok(Outcome::Yes)
     }
+}
+
+/// Runs async work for code that is not async. The caller may be inside a runtime, so the work gets a thread with its own.
+fn block_on<T: Send>(work: impl AsyncFnOnce() -> anyhow::Result<T> + Send) -> anyhow::Result<T> {
+    let run = || tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(work());
+    std::thread::scope(|scope| scope.spawn(run).join()).unwrap_or_else(|panic| std::panic::resume_unwind(panic))
 }
 
 /// Replaces each `{{name}}` in a template with its value.

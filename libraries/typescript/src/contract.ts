@@ -25,7 +25,7 @@ function describeEvent(event: AnyEvent, service: string) {
   };
 }
 
-export function describeEvents(events: AnyEvent[], service: string) {
+export function describeEvents(events: AnyEvent[], service: string): { type: string }[] {
   const described = new Map<string, ReturnType<typeof describeEvent>>();
   for (const event of new Set(events.flatMap(publishedVersions))) {
     const description = describeEvent(event, service);

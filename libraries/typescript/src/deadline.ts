@@ -1,7 +1,7 @@
 // Limits how long the library waits.
 
 /** The most that a timer of Node.js or a timeout of PostgreSQL takes. */
-export const FOREVER_MS = 2 ** 31 - 1;
+export const FOREVER_MS: number = 2 ** 31 - 1;
 
 let isUnderTest = false;
 

@@ -31,7 +31,7 @@ const TEXT_BYTES_MIN = 2;
 const DIGITS_MIN = 4;
 
 /** The text without what looks like a credential, and without the values of the process's secret variables. */
-export function withoutSecrets(text: string, variables = process.env): string {
+export function withoutSecrets(text: string, variables: NodeJS.ProcessEnv = process.env): string {
   let redacted = text;
   for (const [name, value = ""] of Object.entries(variables)) {
     const isSecret = value.length >= DISTINCTIVE && !value.startsWith("/") && SECRET_VARIABLE.test(name);

@@ -33,7 +33,11 @@ export function pathOf({ segments }: Pattern, spell: (name: string) => string): 
 }
 
 /** Finds the route of a request, and its parameters, still percent-encoded. A fixed segment wins over a parameter. */
-export function findRoute<Routed extends { pattern: Pattern }>(routes: Iterable<Routed>, method: string, path: string) {
+export function findRoute<Routed extends { pattern: Pattern }>(
+  routes: Iterable<Routed>,
+  method: string,
+  path: string,
+): { route: Routed; parameters: Record<string, string> } | undefined {
   const given = path.split("/");
   const matches = ({ pattern }: Routed) =>
     pattern.method === method &&

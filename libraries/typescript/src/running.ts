@@ -21,7 +21,7 @@ export interface Running {
   readonly guests: Hosting | undefined;
 }
 
-export const running = processWide("running", new AsyncLocalStorage<Running | undefined>());
+export const running: AsyncLocalStorage<Running | undefined> = processWide("running", new AsyncLocalStorage());
 
 /**
  * Runs `work` apart from the handler's transaction. In it, your pool or client takes a second connection, whose commits

@@ -7,7 +7,7 @@ import { processWide } from "./copies.ts";
 export const SANDBOX_REMEDY = "let it take its database's address from MESH_DATABASE_URL when that is set";
 
 /** By a recorded publisher's name, the check of its database that comes before a replayed request. */
-export const rerunChecks = processWide("rerunChecks", new Map<string, () => Promise<unknown>>());
+export const rerunChecks: Map<string, () => Promise<unknown>> = processWide("rerunChecks", new Map());
 
 /** The program is in a sandbox, and its database is not. */
 export class OutsideSandbox extends Error {

@@ -166,7 +166,7 @@ export function deliverAlone<Db>(
   timeoutMs: number,
   ticket: unknown,
   handle: Batch<Db>["handle"],
-  { isStep = false } = {},
+  { isStep = false }: { isStep?: boolean } = {},
 ): Promise<unknown> {
   return transactInTime(database, timeoutMs, async (db) => {
     const [claim]: ({ seed: string; saga?: Locked } | null)[] = await call(database, db, "claim_all", JSON.stringify([ticket]));
@@ -251,7 +251,7 @@ export async function callOut<Db>(
   subscriber: Subscriber<Db>,
   posted: Posted,
   idempotencyKey: string,
-  controller = new AbortController(),
+  controller: AbortController = new AbortController(),
 ): Promise<{ effects: Effect[] } | { result: unknown }> {
   const { name, event, service, handle, recorded } = subscriber;
   const { data, ...envelope } = posted;

@@ -10,6 +10,7 @@ pub mod browser;
 mod command;
 mod dev;
 pub mod http;
+pub mod library;
 pub mod observer;
 pub mod page;
 pub mod playwright;

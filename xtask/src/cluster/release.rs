@@ -35,6 +35,7 @@ pub(super) fn write(runtime: &Runtime, built: Option<&Path>, state: &Path, with_
     let meshctl = with_folder(state.join(&archive).join("bin/meshctl"))?;
     fs::copy(program("meshctl")?, &meshctl)?;
     dist::stage_data(&state.join(&archive))?;
+    dist::libraries::pack(&state.join(&archive))?;
     dist::pack(state, &archive, &out, true)?;
     dist::package_charts(&out)?;
 

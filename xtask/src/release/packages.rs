@@ -33,7 +33,7 @@ pub(crate) struct Packages {
     /// Pack this build for this machine, and build nothing
     #[arg(long, value_name = "FILE", conflicts_with = "debug")]
     meshctl: Option<PathBuf>,
-    /// Then install from the files without Rust, and run a new project's demo and tests in each language, Jest and Vitest
+    /// Then install from the files without Rust, and run a new project's demo and tests in each language, ts-jest and the lowest tsc
     #[arg(long)]
     trial: bool,
 }
@@ -41,18 +41,18 @@ pub(crate) struct Packages {
 impl Packages {
     pub(crate) fn run(&self) -> anyhow::Result<()> {
         let (out, prefix) = (emptied(tree::target().join("dist/packages"))?, testkit::scratch::dir("packages")?);
-        libraries::pack(&prefix.path().join(libraries::FOLDER))?;
         match &self.meshctl {
             Some(built) => programs::strip(built, &with_folder(prefix.path().join("bin/meshctl"))?)?,
             None => programs::install(&["meshctl"], &prefix.path().join("bin"), Build::for_this_machine(self.debug))?,
         }
+        libraries::pack(prefix.path())?;
         write_shared(prefix.path(), &out)?;
         write(Target::HOST, prefix.path(), &out)?;
         println!("{}", out.display());
         if self.trial {
             [Registry::Npm, Registry::Pypi].into_iter().try_for_each(|registry| trial::run(registry, &out))?;
             let [npm_package, _] = libraries::files();
-            runners::run(&out.join(npm_package), &prefix.path().join("bin/meshctl"))?;
+            runners::run(&out.join(npm_package))?;
         }
         Ok(())
     }

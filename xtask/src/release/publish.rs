@@ -104,7 +104,7 @@ impl Publish {
                 let address = self.registry.as_deref().filter(|address| !address.is_empty());
                 images_and_charts(address.context("the images and charts need --registry")?.trim_end_matches('/'))
             }
-            Registry::Npm => packages::npm_names().iter().map(|name| npm_package(name)).collect(),
+            Registry::Npm => packages::npm_names().iter().map(|name| npm_package(name, scratch)).collect(),
             Registry::Pypi => packages::wheel_names().iter().map(|(name, tag)| wheel(name, tag, scratch)).collect(),
             Registry::Crates => vec![crates(scratch)],
         })
@@ -126,13 +126,16 @@ fn images_and_charts(registry: &str) -> Vec<Upload> {
     images.into_iter().chain(charts).collect()
 }
 
-fn npm_package(name: &str) -> Upload {
+fn npm_package(name: &str, scratch: &str) -> Upload {
+    /// The library's file is the same wherever it was made, so only the registry's copy can name the repository.
+    const WITH_REPOSITORY: &str = r#"tar -xzf "$0" -C "$1" && cd "$1/package" && npm pkg set "$2" "$3" &&
+                                     npm pack --ignore-scripts && npm publish "./$0""#;
     let (file, version) = (format!("{name}-{VERSION}.tgz"), format!("{name}@{VERSION}"));
-    Upload::new(
-        &file,
-        &["npm", "publish", &format!("./{file}")],
-        &["npm", "view", "--prefer-online", &version, "version"],
-    )
+    let lookup = ["npm", "view", "--prefer-online", &version, "version"];
+    match dist::libraries::repository_fields().filter(|_| name == "sagamesh") {
+        Some([kind, url]) => Upload::new(&file, &["sh", "-c", WITH_REPOSITORY, &file, scratch, &kind, &url], &lookup),
+        None => Upload::new(&file, &["npm", "publish", &format!("./{file}")], &lookup),
+    }
 }
 
 /// twine's own `--skip-existing` works with no registry but PyPI itself.

@@ -34,7 +34,7 @@ pub(super) struct Report {
     created: Vec<PathBuf>,
     edited: Vec<PathBuf>,
     pub(super) synced: Option<sync::Report>,
-    next: String,
+    pub(super) next: String,
 }
 
 impl Changes {
@@ -161,12 +161,7 @@ impl Report {
 
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // The files of a copied library are listed as their folder.
-        let is_library = |folder: &&Path| folder.ends_with("vendor/sagamesh");
-        let mut created =
-            Vec::from_iter(self.created.iter().map(|path| path.ancestors().find(is_library).unwrap_or(path)));
-        created.dedup();
-        created.iter().try_for_each(|path| writeln!(f, "created {}", path.display()))?;
+        self.created.iter().try_for_each(|path| writeln!(f, "created {}", path.display()))?;
         self.edited.iter().try_for_each(|path| writeln!(f, "updated {}", path.display()))?;
         match self.synced.as_ref().map(sync::Report::changed) {
             None | Some(0) => {}

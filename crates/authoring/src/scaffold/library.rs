@@ -64,7 +64,7 @@ impl Package<'_> {
     pub(super) fn ignore(self, changes: &mut Changes) -> anyhow::Result<()> {
         let installed = match self.language {
             Language::TypeScript => "node_modules\n",
-            Language::Python => ".venv\n**/__pycache__\n.*_cache\n/vendor/*/build\n**/*.egg-info\n",
+            Language::Python => ".venv\n**/__pycache__\n.*_cache\n**/*.egg-info\n",
         };
         ignored::by_git(changes, self.directory, installed)?;
         ignored::by_docker(changes, self.directory, installed)?;

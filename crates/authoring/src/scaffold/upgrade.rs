@@ -6,6 +6,7 @@
 //! When you change a template, a test that compares upgraded projects with new ones fails. Then copy the template's released
 //! text to `templates/released/VERSION/`. A setting needs no step, because an absent one means what a new project has.
 
+mod copy;
 mod crates;
 mod draft;
 mod files;
@@ -13,6 +14,7 @@ mod merge;
 mod packages;
 mod requirement;
 mod settings;
+mod sources;
 mod step;
 
 use std::fmt;
@@ -99,7 +101,8 @@ impl Upgrade {
             return Ok(Outcome::from_answer(self.dry_run));
         }
         plan.write()?;
-        let synced = if self.no_sync { Ok(None) } else { SyncFiles::default().of(&project).await.map(Some) };
+        let is_sync_left = self.no_sync || report.by_hand.iter().any(Task::precedes_sync);
+        let synced = if is_sync_left { Ok(None) } else { SyncFiles::default().of(&project).await.map(Some) };
         // The tasks in the report may explain why `sync` has failed.
         let outcome = synced.map(|synced| report.synced = synced);
         format.print(&report)?;

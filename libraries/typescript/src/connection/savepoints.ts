@@ -35,7 +35,7 @@ export function onlySavepointStatement(text: string): { command: string; name: s
 }
 
 /** The connections of the application's own transactions, as far as their adapters know them. */
-export const applicationClients = processWide("applicationClients", new WeakMap<object, Client | undefined>());
+export const applicationClients: WeakMap<object, Client | undefined> = processWide("applicationClients", new WeakMap());
 
 /**
  * Shortens `effects` whenever the transaction `db` is rolled back to a savepoint. The function that it returns ends

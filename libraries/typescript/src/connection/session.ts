@@ -92,7 +92,7 @@ export class Session<Db> {
     work: (db: Db) => Promise<Result>,
     idleMs: number,
     level?: string,
-  ) {
+  ): Promise<Result> {
     const { client, session, unlisten } = await watch.begin(async (client) => {
       const session = new Session(watch.pool, client, wrap);
       const unlisten = session.#listen();

@@ -23,7 +23,12 @@ function decodeAll(parameters: Record<string, string>): Record<string, string> {
 }
 
 /** Finds what answers a method and a URL. It is undefined if they are not the service's. */
-export function route<Db>(registry: Registry<Db>, method: string, url: string, { only }: MountOptions = {}) {
+export function route<Db>(
+  registry: Registry<Db>,
+  method: string,
+  url: string,
+  { only }: MountOptions = {},
+): ((request: Request) => Promise<Response>) | undefined {
   const [path = ""] = url.split("?");
   const [, kind, name] = /^\/mesh\/([a-z]+)\/([\w-]+)$/.exec(path) ?? [];
   if (kind && name && method === "POST" && only !== "operations") {

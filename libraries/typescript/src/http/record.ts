@@ -3,7 +3,7 @@
 import { isObject } from "../json.ts";
 import { isSecret, redact, REDACTED } from "../secrets.ts";
 
-export const BODY_BYTES_MAX = 256 * 1024;
+export const BODY_BYTES_MAX: number = 256 * 1024;
 
 const FORM = "application/x-www-form-urlencoded";
 const MULTIPART = "multipart/form-data";

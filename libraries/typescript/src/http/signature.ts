@@ -25,7 +25,7 @@ export function isDirect({ socket, headers }: Request["message"]): boolean {
 }
 
 /** Why the request is refused, by the rules of Standard Webhooks, or undefined if it is the sidecar's. */
-export function refusal(request: Request, body: Buffer, keys: Buffer[], now = Date.now()): string | undefined {
+export function refusal(request: Request, body: Buffer, keys: Buffer[], now: number = Date.now()): string | undefined {
   if (keys.length === 0) {
     if (isDirect(request.message)) return undefined;
     return "without MESH_WEBHOOK_SECRET, only a sidecar on this machine may post here";

@@ -1,7 +1,6 @@
 //! Makes the project of a shop on a library. `meshctl init` and `sync` give it the library and the consumers of a new project.
 
 use std::fs;
-use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 
 use acceptance::shop::{LibraryProject, Service};
@@ -73,7 +72,8 @@ async fn python(folder: &Path) -> Result<Launch> {
     fs::write(&script, read("tests/chaos/libraries/shop.py")?)?;
     // `python3` may be a version manager's wrapper, which needs variables that the services do not get.
     let interpreter = finish(Command::new("python3").args(["-c", "import sys; print(sys.executable)"])).await?;
-    let path = format!("{}:{}", folder.join("vendor/sagamesh/src").display(), packages.display());
+    finish(Command::new("sh").args(["-c", "python3 -m zipfile -e vendor/*.whl library"]).current_dir(folder)).await?;
+    let path = format!("{}:{}", folder.join("library").display(), packages.display());
     Ok(Launch { interpreter: interpreter.trim().into(), script, environment: vec![("PYTHONPATH".to_owned(), path)] })
 }
 
@@ -83,8 +83,8 @@ async fn typescript(folder: &Path) -> Result<Launch> {
     let packages = install::node_packages(&manifest, &read("libraries/typescript/package-lock.json")?).await?;
     let node = install::node().await?;
     fs::write(folder.join("shop.ts"), read("tests/chaos/libraries/shop.ts")?)?;
-    fs::create_dir(folder.join("node_modules"))?;
-    symlink("../vendor/sagamesh", folder.join("node_modules/sagamesh"))?;
+    let unpack = "tar -xzf vendor/*.tgz && mkdir node_modules && mv package node_modules/sagamesh";
+    finish(Command::new("sh").args(["-c", unpack]).current_dir(folder)).await?;
     let mut bundle = Command::new(&node);
     bundle.arg(packages.join("esbuild/bin/esbuild")).env("NODE_PATH", &packages).current_dir(folder);
     bundle.args(["shop.ts", "--outfile=shop.mjs", "--bundle", "--platform=node", "--format=esm", BANNER]);

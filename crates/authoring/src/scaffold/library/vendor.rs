@@ -1,61 +1,71 @@
-//! Copies the library of this `meshctl` into a package's `vendor/`.
+//! Gives a package the library of this `meshctl`, as one file in `vendor/`: a wheel, or a compiled package for npm.
 //!
-//! So no registry is asked for a package of that name, and the project builds on other machines and in Docker.
+//! So no registry is asked for a package of that name, and the project builds on other machines and in Docker. The file is made
+//! from the sources that this program holds, and depends on nothing else. A release has both files ready, made by the same code.
 
-use std::collections::BTreeMap;
+mod archive;
+mod npm;
+mod wheel;
+
 use std::ffi::OsStr;
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use anyhow::Context;
 use cli_base::json::read_bytes;
 use cli_base::outcome::Failure;
-use include_dir::{Dir, include_dir};
-use project::contracts::folder::{clean, hash};
+use include_dir::Dir;
+use project::contracts::folder::clean;
 use project::language::Language;
-use serde_json::value::RawValue;
 
 use crate::scaffold::changes::Changes;
 use crate::scaffold::manifest::Origin;
+use archive::Files;
 
 /// Where a release has the packed libraries, relative to the parent of `bin`.
 const IN_RELEASE: &str = "share/sagamesh";
-/// The copy of the library's sources.
-pub(in crate::scaffold) const SOURCES: &str = "vendor/sagamesh";
-/// The file in that copy by which `upgrade` tells whether it was edited.
-pub(in crate::scaffold) const CHECKSUMS: &str = "SHA256SUMS";
-/// tsc and ts-jest would check the library's sources under the project's options, which they were not written for.
-/// Their types still check the project's code.
-const UNCHECKED: &str = "// @ts-nocheck\n";
+const LICENSE: &str = include_str!("../../../../../LICENSE");
 
-// The sources are compiled in, so that a `meshctl` needs no other file, however it was installed.
-static TYPESCRIPT: Dir<'_> = include_dir!("$CARGO_MANIFEST_DIR/../../libraries/typescript/src");
-const PACKAGE_JSON: &str = include_str!("../../../../../libraries/typescript/package.json");
-static PYTHON: Dir<'_> = include_dir!("$CARGO_MANIFEST_DIR/../../libraries/python/src");
-const PYPROJECT: &str = include_str!("../../../../../libraries/python/pyproject.toml");
-const PYTHON_README: &str = include_str!("../../../../../libraries/python/README.md");
+/// The library, as a package manager installs it.
+pub(in crate::scaffold) struct Packed {
+    pub(in crate::scaffold) name: &'static str,
+    pub(in crate::scaffold) bytes: Vec<u8>,
+}
 
-/// Returns the copy's path in the package. `mesh` is the flag `--mesh`.
+/// Returns the file's path in the package. `mesh` is the flag `--mesh`.
 pub(in crate::scaffold) fn add(
     changes: &mut Changes,
     package: &Path,
     language: Language,
     mesh: Option<&str>,
 ) -> anyhow::Result<String> {
-    let packed = match language {
+    let Packed { name, bytes } = file(language, mesh)?;
+    let path = format!("vendor/{name}");
+    changes.create_binary(package.join(&path), bytes);
+    Ok(path)
+}
+
+/// `mesh` is the flag `--mesh`.
+pub(in crate::scaffold) fn file(language: Language, mesh: Option<&str>) -> anyhow::Result<Packed> {
+    let name = match language {
         Language::TypeScript => concat!("sagamesh-", env!("CARGO_PKG_VERSION"), ".tgz"),
         Language::Python => concat!("sagamesh-", env!("CARGO_PKG_VERSION"), "-py3-none-any.whl"),
     };
     let folder = mesh.map(PathBuf::from).or_else(release_folder);
-    if let Some(file) = folder.map(|folder| folder.join(packed)).filter(|file| file.is_file()) {
-        changes.create_binary(package.join("vendor").join(packed), read_bytes(&file)?);
-        return Ok(format!("vendor/{packed}"));
+    if let Some(ready) = folder.map(|folder| folder.join(name)).filter(|file| file.is_file()) {
+        return Ok(Packed { name, bytes: read_bytes(&ready)? });
     }
     // A checkout or a git URL names the crates of a Rust service. The library has to fit the sidecar, which is this program.
     if let Some(folder) = mesh.filter(|_| Origin::choose(mesh).is_err()) {
-        return Err(Failure::usage(format!("--mesh {folder} has no {packed}: name its folder, or leave the flag out")));
+        return Err(Failure::usage(format!("--mesh {folder} has no {name}: name its folder, or leave the flag out")));
     }
-    copy_sources(changes, language, &package.join(SOURCES))?;
-    Ok(SOURCES.to_owned())
+    let bytes = match language {
+        Language::TypeScript => npm::pack(),
+        Language::Python => wheel::pack(),
+    };
+    let bytes =
+        bytes.with_context(|| format!("cannot make {name}; if you have that file, pass its folder as --mesh"))?;
+    Ok(Packed { name, bytes })
 }
 
 fn release_folder() -> Option<PathBuf> {
@@ -63,44 +73,28 @@ fn release_folder() -> Option<PathBuf> {
     Some(program.ancestors().nth(2)?.join(IN_RELEASE))
 }
 
-pub(in crate::scaffold) fn copy_sources(changes: &mut Changes, language: Language, to: &Path) -> anyhow::Result<()> {
-    let mut files: BTreeMap<PathBuf, Vec<u8>> = BTreeMap::new();
-    let (sources, first_line) = match language {
-        Language::TypeScript => {
-            // npm would install the tools with which the library itself is tested.
-            let mut manifest: BTreeMap<String, Box<RawValue>> = serde_json::from_str(PACKAGE_JSON)?;
-            manifest.retain(|key, _| key != "devDependencies" && key != "scripts");
-            files.insert("package.json".into(), serde_json::to_vec_pretty(&manifest)?);
-            (&TYPESCRIPT, UNCHECKED)
-        }
-        Language::Python => {
-            files.insert("pyproject.toml".into(), PYPROJECT.into());
-            files.insert("README.md".into(), PYTHON_README.into());
-            (&PYTHON, "")
-        }
-    };
-    let mut entries = Vec::from_iter(sources.entries());
+/// The files of a compiled-in folder, without those that tools have left in the checkout.
+fn sources(folder: &Dir<'_>) -> Files {
+    let mut files = Files::new();
+    let mut entries = Vec::from_iter(folder.entries());
     while let Some(entry) = entries.pop() {
-        // Tools may have left these in the checkout that this program was built in.
         if entry.path().file_name().is_some_and(is_left_by_tool) {
             continue;
         }
         entries.extend(entry.children());
         if let Some(file) = entry.as_file() {
-            files.insert(Path::new("src").join(file.path()), [first_line.as_bytes(), file.contents()].concat());
+            files.insert(file.path().to_string_lossy().into_owned(), text(file.contents()));
         }
     }
-    changes.create(to.join(CHECKSUMS), String::from_iter(files.iter().map(|(name, bytes)| checksum(name, bytes))));
-    files.into_iter().for_each(|(name, bytes)| changes.create_binary(to.join(name), bytes));
-    Ok(())
+    files
+}
+
+/// A file's text, whatever line endings git gave it in the checkout that this program was built in.
+fn text(contents: impl AsRef<[u8]>) -> Vec<u8> {
+    clean(contents.as_ref()).into_bytes()
 }
 
 pub(in crate::scaffold) fn is_left_by_tool(name: &OsStr) -> bool {
     let name = name.to_string_lossy();
     name.starts_with('.') || name == "__pycache__" || name.ends_with(".egg-info")
-}
-
-/// A file's line in [`CHECKSUMS`]. It does not depend on the line endings with which git checks the file out.
-pub(in crate::scaffold) fn checksum(name: &Path, bytes: &[u8]) -> String {
-    format!("{}  {}\n", hash(clean(bytes).as_bytes()), name.display())
 }

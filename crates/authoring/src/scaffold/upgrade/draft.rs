@@ -23,6 +23,15 @@ pub(super) struct Draft<'a> {
 pub(super) struct Task {
     path: PathBuf,
     task: String,
+    #[serde(skip)]
+    precedes_sync: bool,
+}
+
+impl Task {
+    /// Whether the services cannot describe themselves until it is done.
+    pub(super) fn precedes_sync(&self) -> bool {
+        self.precedes_sync
+    }
 }
 
 impl<'a> Draft<'a> {
@@ -57,7 +66,12 @@ impl<'a> Draft<'a> {
     }
 
     pub(super) fn leave(&mut self, path: &Path, task: impl Into<String>) {
-        self.by_hand.push(Task { path: self.relative(path).to_owned(), task: task.into() });
+        self.by_hand.push(Task { path: self.relative(path).to_owned(), task: task.into(), precedes_sync: false });
+    }
+
+    /// Leaves a task that `sync` has to wait for.
+    pub(super) fn leave_before_sync(&mut self, path: &Path, task: &str) {
+        self.by_hand.push(Task { path: self.relative(path).to_owned(), task: task.to_owned(), precedes_sync: true });
     }
 
     pub(super) fn relative<'p>(&self, path: &'p Path) -> &'p Path {

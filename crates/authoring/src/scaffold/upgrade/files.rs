@@ -1,14 +1,16 @@
-//! Updates the files that `init` writes once, and that the user may edit.
+//! Updates the files that `init` writes once, and that the user may edit. An application's own files are left alone.
 
 use std::path::Path;
 
+use project::Project;
 use project::language::Language;
 
-use super::crates;
 use super::draft::Draft;
 use super::merge::Merge;
 use super::packages::{self, Installed};
+use super::{crates, sources};
 use crate::scaffold::changes::Changes;
+use crate::scaffold::event::EVENTS;
 use crate::scaffold::library::{self, Package};
 use crate::scaffold::source_file::plain;
 use crate::scaffold::{ignored, template, workspace};
@@ -16,12 +18,24 @@ use crate::scaffold::{ignored, template, workspace};
 /// The requirement that installs the package itself, for which pip needs its files.
 const EDITABLE: &str = "--editable .";
 
+/// The packages that `init` or `new` has written, each with its first service.
+fn generated_packages(project: &Project) -> Vec<(Package<'_>, &str)> {
+    let mut packages = packages::all(project);
+    packages.retain(|(package, _)| packages::is_generated(project, *package));
+    packages
+}
+
+/// The first service of the Cargo workspace, if `init` or `new` has written that.
+fn generated_workspace(project: &Project) -> Option<&str> {
+    crates::services(project).next().filter(|_| project.root.join(EVENTS).exists())
+}
+
 pub(super) fn build_files(draft: &mut Draft<'_>) -> anyhow::Result<()> {
     let project = draft.project;
-    for (package, service) in packages::all(project) {
+    for (package, service) in generated_packages(project) {
         of_package(draft, package, service)?;
     }
-    let Some(service) = crates::services(project).next() else { return Ok(()) };
+    let Some(service) = generated_workspace(project) else { return Ok(()) };
     let values = [("project", &*project.name), ("service", service), ("rust", env!("CARGO_PKG_RUST_VERSION"))];
     let dockerfile = if project.root.join("rust.Dockerfile").exists() { "rust.Dockerfile" } else { "Dockerfile" };
     for (file, name, current) in [
@@ -43,9 +57,9 @@ pub(super) fn build_files(draft: &mut Draft<'_>) -> anyhow::Result<()> {
 fn of_package(draft: &mut Draft<'_>, package: Package<'_>, service: &str) -> anyhow::Result<()> {
     let project = draft.project;
     let Installed { copy, version } = Installed::find(draft, package)?;
-    // The generated manifests are written for a library in vendor/.
+    // The generated manifests are written for the library's file in vendor/.
     let files: &[&str] = match package.language {
-        _ if copy.is_none() => &["Dockerfile"],
+        _ if copy.as_deref().is_none_or(sources::are_at) => &["Dockerfile"],
         Language::TypeScript => &["Dockerfile", "package.json", "tsconfig.json", "build.sh"],
         Language::Python => &["Dockerfile", "requirements-dev.txt", "pyproject.toml", "requirements.txt", "build.sh"],
     };
@@ -54,18 +68,22 @@ fn of_package(draft: &mut Draft<'_>, package: Package<'_>, service: &str) -> any
     // A file of the user's own is mentioned only with a new library, or it would be in every run.
     let keeps_library = Installed::find(&draft.original(), package)?.version == version;
     let copies_first = draft.text(&package.directory.join("Dockerfile"))?.is_none_or(|it| copies_before_install(&it));
-    // The files after pyproject.toml rely on the dependencies in it.
+    // Unless they do so already, the files after pyproject.toml come to rely on the dependencies in it.
+    let moves_dependencies =
+        draft.text(&package.directory.join("requirements.txt"))?.is_none_or(|text| !text.contains(EDITABLE));
     let mut waits_for_pyproject = false;
     for file in files {
         let path = package.directory.join(file);
+        let takes_dependencies = moves_dependencies && *file == "pyproject.toml";
         let Some(ours) = draft.text(&path)? else {
-            waits_for_pyproject |= *file == "pyproject.toml";
+            waits_for_pyproject |= takes_dependencies;
             continue;
         };
         let name = format!("package/{file}.in");
         let current = library::template(package.language, &name)?;
         let merge = Merge::new(&format!("{}/{name}", package.language.name()), current, &ours, &values);
-        let merged = merge.merged(&path);
+        let is_foreign = takes_dependencies && !is_for_setuptools(&ours);
+        let merged = merge.merged(&path).filter(|_| !is_foreign);
         match &merged {
             Some(text) if *text == ours => {}
             Some(text) if text.contains(EDITABLE) && !ours.contains(EDITABLE) && !copies_first => {
@@ -74,11 +92,20 @@ fn of_package(draft: &mut Draft<'_>, package: Package<'_>, service: &str) -> any
             Some(text) if !waits_for_pyproject => draft.set_text(&path, text)?,
             _ if keeps_library && merge.is_rewritten() => {}
             Some(_) => leave(draft, &path, "pyproject.toml must list the dependencies first", &merge),
+            None if is_foreign => leave(draft, &path, "it is for another tool than setuptools", &merge),
             None => leave(draft, &path, "you have edited it", &merge),
         }
-        waits_for_pyproject |= *file == "pyproject.toml" && merged.is_none();
+        waits_for_pyproject |= takes_dependencies && merged.is_none();
     }
     Ok(())
+}
+
+/// Whether pip would install a project with setuptools, which the template tells to install nothing but the dependencies. Another
+/// tool would look for a package, and fail. Poetry reads the dependencies too, so it would lose its own.
+fn is_for_setuptools(pyproject: &str) -> bool {
+    let Ok(tables) = toml::from_str::<serde_json::Value>(pyproject) else { return false };
+    let backend = tables["build-system"]["build-backend"].as_str();
+    backend.is_none_or(|name| name.starts_with("setuptools.")) && tables["tool"]["poetry"].is_null()
 }
 
 fn copies_before_install(dockerfile: &str) -> bool {
@@ -93,11 +120,16 @@ fn leave(draft: &mut Draft<'_>, path: &Path, why: &str, merge: &Merge<'_>) {
 pub(super) fn ignore_files(draft: &mut Draft<'_>) -> anyhow::Result<()> {
     let project = draft.project;
     let mut changes = Changes::new(&project.root);
-    ignored::in_project(&mut changes)?;
-    if crates::services(project).next().is_some() {
+    let packages = generated_packages(project);
+    let has_workspace = generated_workspace(project).is_some();
+    // Below an application, a generated package has a folder and ignore files of its own.
+    if has_workspace || packages.iter().any(|(package, _)| package.directory == project.root) {
+        ignored::in_project(&mut changes)?;
+    }
+    if has_workspace {
         workspace::ignore(&mut changes)?;
     }
-    for (package, _) in packages::all(project) {
+    for (package, _) in packages {
         package.ignore(&mut changes)?;
     }
     for (path, bytes) in changes.into_files() {

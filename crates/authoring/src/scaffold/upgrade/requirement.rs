@@ -4,8 +4,6 @@ use std::ops::Range;
 
 use semver::Version;
 
-use crate::scaffold::library::vendor::SOURCES;
-
 const PACKAGE: &str = "sagamesh";
 
 /// A version that is required from a registry.
@@ -19,16 +17,6 @@ pub(super) struct Requirement {
 /// Reads a version that may lack its last numbers, such as `0.3`.
 pub(super) fn version(text: &str) -> Option<Version> {
     ["", ".0", ".0.0"].iter().find_map(|zeros| format!("{text}{zeros}").parse().ok())
-}
-
-/// The path of the library in `vendor/` that a manifest names.
-pub(super) fn vendored(manifest: &str) -> Option<&str> {
-    let code = manifest.lines().filter_map(|line| line.split('#').next());
-    let words = code.flat_map(|line| line.split([' ', '"', '\'', ':', '[']));
-    words.map(|word| word.trim_start_matches("./").trim_end_matches('/')).find(|path| {
-        let packed = path.strip_prefix(SOURCES).and_then(|rest| rest.strip_prefix('-'));
-        *path == SOURCES || packed.is_some_and(|rest| rest.starts_with(char::is_numeric) && !rest.contains('/'))
-    })
 }
 
 pub(super) fn all(manifest: &str) -> Vec<Requirement> {
