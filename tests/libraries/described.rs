@@ -228,3 +228,33 @@ async fn two_packages_that_import_each_others_events_are_synced_in_one_go() {
     let types = project.read("orders/events.ts");
     assert!(types.contains("const BillSent ") && types.contains("const BillsField "), "{types}");
 }
+
+#[tokio::test]
+async fn a_service_without_a_known_source_file_gets_the_type_of_a_pulled_event() {
+    let other = shop();
+    other.expect(0, "sync").await;
+    let project = Project::without_cargo();
+    project.write("mesh.toml", &format!("[project]\nname = 'bank'\n{}", table("bank", "events.ts")));
+    describe(&project, "bank", "true", &json!({ "protocol": 1, "service": "bank" }));
+    project.expect(0, "sync").await;
+    project.expect(0, &format!("contracts pull {}", other.root.display())).await;
+    let printed = project.expect(0, "new subscriber charge --service bank --on orders.order_placed").await.out;
+    assert!(printed.contains("by hand") && printed.contains("OrderPlaced, in bank/events.ts"), "{printed}");
+    assert!(project.read("bank/events.ts").contains("export const OrderPlaced"));
+    project.expect(0, "sync --check").await;
+}
+
+#[tokio::test]
+async fn a_released_tuple_outlives_an_update_of_zod() {
+    let project = shop();
+    let mut schema = zod();
+    let text = json!({ "description": "A label.", "type": "string" });
+    schema["properties"]["shelf"] = json!({ "description": "A shelf.", "type": "array", "prefixItems": [text, text] });
+    describe(&project, "orders", "true", &orders(&schema));
+    project.expect(0, "sync").await;
+    for (keyword, value) in [("items", json!(false)), ("minItems", json!(2)), ("maxItems", json!(2))] {
+        schema["properties"]["shelf"][keyword] = value;
+    }
+    describe(&project, "orders", "true", &orders(&schema));
+    project.expect(0, "sync --check").await;
+}

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use cli_base::outcome::Failure;
 use envelope::EventType;
-use project::Project;
+use project::{Project, Service};
 use serde_json::Value;
 
 use super::changes::Changes;
@@ -14,8 +14,8 @@ use super::library::Code;
 use super::lookup::{self, FoundEvent, Source};
 use super::name::Name;
 use super::source_file::read;
-use super::{event, fill, foreign, inert_json, source_file, template};
-use crate::sync::sample;
+use super::{copy, event, fill, foreign, inert_json, source_file, template};
+use crate::sync::{sample, types};
 
 /// Names that a subscriber's file imports or uses.
 const IMPORTED: [&str; 9] = ["Failure", "Handled", "Kv", "Ok", "Publishes", "Received", "Result", "Subscriber", "Tx"];
@@ -69,8 +69,10 @@ impl NewSubscriber {
         if entries.flat_map(|entry| entry.reactions).any(|reaction| reaction.subscriber == kebab) {
             return Err(Failure::usage(format!("{service} has a subscriber `{kebab}` already: choose another name")));
         }
-        if let Some(code) = Code::of(project, service)? {
-            return code.add_subscriber(&mut changes, name, &self.source).map(|()| changes);
+        match Code::of(project, service) {
+            Ok(Some(code)) => return code.add_subscriber(&mut changes, name, &self.source).map(|()| changes),
+            Ok(None) => {}
+            Err(no_source) => return self.type_alone(project)?.ok_or(no_source),
         }
         let main = source_file::of_service(project, service)?;
         let consumed = self.source.consumed(&mut changes, project)?;
@@ -110,6 +112,26 @@ impl NewSubscriber {
         Ok(changes)
     }
 
+    /// Gives a service whose source is unknown, such as a compiled one, the type of the event. `None` if `sync` generates none.
+    fn type_alone(&self, project: &Project) -> anyhow::Result<Option<Changes>> {
+        let service = project.service(&self.service)?;
+        let Some(file) = &service.types else { return Ok(None) };
+        let FoundEvent { event_type, schema, .. } = self.source.find(project)?;
+        if types::is_of_package(project, &service.directory, &event_type) {
+            return Ok(None);
+        }
+        let mut changes = Changes::new(&project.root);
+        let name = self.source.copy_for(&mut changes, project, service, &event_type, &schema)?;
+        changes.next = format!(
+            "The `describe` of {} names no source file, so write the subscriber `{}` by hand.\n\
+             `meshctl sync` generates the type of its event, {name}, in {}.",
+            service.name,
+            self.name.kebab(),
+            file.strip_prefix(&project.root).unwrap_or(file).display()
+        );
+        Ok(Some(changes))
+    }
+
     fn test(&self, project: &Project, package: &Path, main: &Path, sample: &Sample) -> String {
         // Tests run in the package's folder, but `include_str!` paths are relative to the source file.
         let from = |folder: &Path, path: &Path| {
@@ -139,6 +161,22 @@ pub(super) fn string_literal(body: &Value) -> String {
 }
 
 impl Source {
+    /// Gives a service on a library a copy of the event's schema, and of its older versions. Returns the name of the event's type.
+    pub(super) fn copy_for(
+        &self,
+        changes: &mut Changes,
+        project: &Project,
+        service: &Service,
+        event_type: &EventType,
+        schema: &Value,
+    ) -> anyhow::Result<String> {
+        let name = copy::add(changes, project, service, event_type, schema)?;
+        self.offer_older_versions(project, event_type, |older, schema| {
+            copy::add(changes, project, service, older, schema)
+        })?;
+        Ok(name)
+    }
+
     /// Finds the event, and adds a Rust type for it when the project has none.
     pub(super) fn consumed(&self, changes: &mut Changes, project: &Project) -> anyhow::Result<Consumed> {
         let own = lookup::published(project)?;

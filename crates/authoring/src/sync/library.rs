@@ -6,6 +6,7 @@
 mod description;
 mod problems;
 mod schema;
+mod spelling;
 
 use std::collections::BTreeMap;
 use std::fs;

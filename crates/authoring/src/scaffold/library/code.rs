@@ -13,7 +13,7 @@ use super::{modules, template};
 use crate::scaffold::changes::Changes;
 use crate::scaffold::lookup::{FoundEvent, Source};
 use crate::scaffold::name::Name;
-use crate::scaffold::{copy, fill, inert_json};
+use crate::scaffold::{fill, inert_json};
 use crate::sync::types;
 
 /// The code of one service.
@@ -65,7 +65,8 @@ impl<'a> Code<'a> {
         let Some(words) = &service.describe else { return Ok(None) };
         let module = words.iter().skip_while(|word| *word != "-m").nth(1);
         let of_module = module.and_then(|module| modules::python_file(service, module, |file| changes.has(file)));
-        let mut files = of_module.into_iter().chain(words.iter().map(|word| service.directory.join(word)));
+        let named = words.iter().map(|word| service.directory.join(word));
+        let mut files = of_module.into_iter().chain(named.map(|file| source_of(service, &file).unwrap_or(file)));
         let Some((language, file)) = files.find_map(|file| Some((Language::of_file(&file)?, file))) else {
             return Err(Failure::usage(match module {
                 Some(module) => format!(
@@ -122,7 +123,20 @@ impl<'a> Code<'a> {
             return modules::python_module(self.service, file);
         }
         let found = importer.ancestors().skip(1).enumerate().find_map(|(up, folder)| Some((up, below(folder)?)));
-        found.map(|(up, path)| if up == 0 { format!("./{path}") } else { "../".repeat(up) + &path }).unwrap_or_default()
+        let Some((up, path)) = found else { return String::new() };
+        let start = if up == 0 { "./".to_owned() } else { "../".repeat(up) };
+        format!("{start}{}{}", path.trim_end_matches(".ts"), self.import_ending())
+    }
+
+    /// The ending of a relative import in TypeScript. An existing application's compiler may refuse `.ts`.
+    fn import_ending(&self) -> &'static str {
+        let text = |file: &str| std::fs::read_to_string(self.service.directory.join(file));
+        let options = ["allowImportingTsExtensions", "rewriteRelativeImportExtensions"];
+        if !text("tsconfig.json").is_ok_and(|config| options.iter().all(|option| !config.contains(option))) {
+            return ".ts";
+        }
+        let manifest: Option<Value> = text("package.json").ok().and_then(|text| serde_json::from_str(&text).ok());
+        if manifest.is_some_and(|it| it["type"] == "module") { ".js" } else { "" }
     }
 
     /// Refuses a name that the file has already, or imports.
@@ -161,10 +175,7 @@ impl<'a> Code<'a> {
                 "{service} has no types of other services' events: set `types` for it"
             )));
         };
-        let mut import = copy::add(changes, project, self.service, &event_type, &schema)?;
-        source.offer_older_versions(project, &event_type, |older, schema| {
-            copy::add(changes, project, self.service, older, schema)
-        })?;
+        let mut import = source.copy_for(changes, project, self.service, &event_type, &schema)?;
         if changes.text(&self.events).is_ok_and(|own| mentions(&own, &import)) {
             import = format!("{import} as {}{import}", event_type.domain.to_upper_camel_case());
         }
@@ -173,6 +184,10 @@ impl<'a> Code<'a> {
 
     /// Creates a test file from a snippet, which may use these events and the service's `exports`.
     pub(super) fn add_test(&self, changes: &mut Changes, name: &Name, snippet: &str, used: &[Named], exports: &[&str]) {
+        // The snippets are written for the compiler's options of a new project, and would break another build.
+        if self.language == Language::TypeScript && self.import_ending() != ".ts" {
+            return;
+        }
         let file = self.service.directory.join(match self.language {
             Language::TypeScript => format!("{}.{}.test.ts", self.service.name, name.kebab()),
             Language::Python => format!("tests/test_{}_{}.py", self.service.name, name.snake()),
@@ -214,6 +229,12 @@ impl<'a> Code<'a> {
             Language::Python => types::attribute(field),
         }
     }
+}
+
+/// The source of a compiled file, if it is where `init` puts it: beside the generated types.
+fn source_of(service: &Service, compiled: &Path) -> Option<PathBuf> {
+    let source = service.types.as_ref()?.with_file_name(compiled.file_name()?).with_extension("ts");
+    (compiled.extension()? == "js" && source.is_file()).then_some(source)
 }
 
 pub(super) fn is_identifier(name: &str) -> bool {

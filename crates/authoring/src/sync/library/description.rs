@@ -17,7 +17,7 @@ use serde::de::DeserializeOwned;
 use serde_json::{Map, Value, json};
 
 use super::problems::{self, Earlier, Problem};
-use super::schema;
+use super::{schema, spelling};
 use crate::contracts::check::references::fields;
 use crate::contracts::compatible;
 use crate::sync::plan::GENERATED;
@@ -196,8 +196,10 @@ fn event(service: &str, table: Table, earlier: &Earlier<'_>, tried: &mut Tried) 
 
 /// The contract's schema. A major version keeps the form in which it was released, since it may not change.
 fn in_released_form(current: Table, former: Option<Table>, released: Option<&Value>) -> Value {
-    let current = schema::normalised(&current.into());
-    let (Some(former), Some(released)) = (former, released) else { return current };
+    let mut current = schema::normalised(&current.into());
+    let Some(released) = released else { return current };
+    spelling::keep_released(&mut current, released);
+    let Some(former) = former else { return current };
     let former = schema::normalised(&former.into());
     let changes = |schema: &Value| compatible::problems(released, schema).len();
     if changes(&former) < changes(&current) { former } else { current }
