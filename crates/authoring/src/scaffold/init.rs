@@ -10,7 +10,7 @@ use contracts::description::ServiceDescription;
 use project::Project;
 use project::language::Language;
 
-use super::application::Application;
+use super::application::{Application, Options};
 use super::changes::{Changes, refuse_existing};
 use super::library::{self, Package};
 use super::manifest::Origin;
@@ -35,8 +35,9 @@ macro_rules! travel {
 pub struct Init {
     /// The folder, which also names the project
     ///
-    /// If it has an application already, `init` adds only mesh.toml, the library and one file for the service, and prints what is
-    /// left to do. It knows an application by its Cargo.toml, package.json, or a Python manifest such as pyproject.toml.
+    /// If it has an application already, `init` adds only mesh.toml, the library and one file for the service. It installs the
+    /// library with the package manager that your lock file names, runs what it has written, and prints what is left to do. It
+    /// knows an application by its Cargo.toml, package.json, or a Python manifest such as pyproject.toml.
     #[arg(value_name = "DIR")]
     folder: PathBuf,
     /// The language of its services. Any but Rust needs no Cargo [default: that of the existing application, or else rust]
@@ -50,8 +51,8 @@ pub struct Init {
     /// Failing those, it uses the checkout around the working directory. Other machines and the generated Dockerfile need git or a
     /// registry. If this program came from npm or pip, a Rust project needs this flag.
     ///
-    /// A project in TypeScript or Python gets a copy of its library in vendor/: the packed library that came with the npm package,
-    /// the wheel or the archive, and otherwise the source that this program holds.
+    /// A project in TypeScript or Python gets its library as one file in vendor/, a package for npm or a wheel. A release has both
+    /// ready. Any other meshctl makes the same file itself, and for that installs the TypeScript compiler with npm, once.
     #[arg(long, value_name = "PATH_OR_GIT_URL")]
     mesh: Option<String>,
     /// Start with one service of this name instead of the example; for an existing application, name its service
@@ -87,12 +88,8 @@ fn empty_project(root: &Path) -> anyhow::Result<(Changes, String)> {
 }
 
 /// Installs a package's dependencies and asks its programs. [`Init::run`] is not async, so this has a runtime of its own.
-fn sync_blocking(project: &Project) -> anyhow::Result<sync::Report> {
-    let sync = || {
-        tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(SyncFiles::default().of(project))
-    };
-    let synced =
-        std::thread::scope(|scope| scope.spawn(sync).join()).unwrap_or_else(|panic| std::panic::resume_unwind(panic));
+pub(super) fn sync_blocking(project: &Project) -> anyhow::Result<sync::Report> {
+    let synced = super::block_on(async || SyncFiles::default().of(project).await);
     synced.with_context(|| {
         format!("the code is written, and not yet declared: run `meshctl sync` in {}", project.root.display())
     })
@@ -110,8 +107,7 @@ impl Init {
                     "--no-database is for a new project: an application publishes from its database",
                 ));
             }
-            format.print(&application.adopt(self.service, self.mesh.as_deref())?.write()?)?;
-            return Ok(Outcome::Yes);
+            return application.adopt(Options { service: self.service, mesh: self.mesh, runs: !self.no_sync }, format);
         }
         let mut report = self.changes()?.write()?;
         let project = Project::load(&report.root)?;

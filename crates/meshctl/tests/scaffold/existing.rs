@@ -1,51 +1,73 @@
-//! Runs `init` in an application in Rust, and takes the steps that it prints.
+//! Runs `init .` in repositories with their real tools. Each builds and passes its own tests before and after.
 
-use rig::{Project, checkout};
+mod python;
+mod rust;
+mod typescript;
 
-use super::Generated;
+use rig::{Dev, Project, expect, until};
+use serde_json::json;
+use testkit::{Postgres, PostgresOptions};
 
-const MANIFEST: &str = r#"[package]
-name = "store-server"
-version = "0.1.0"
-edition = "2024"
+/// A repository with these files, whose commands find the tools in the folder `bin` beside it.
+fn repository(files: &[(&str, &str)]) -> Project {
+    let project = Project::new("store");
+    files.iter().for_each(|(name, text)| project.write(name, text));
+    let inherited = std::env::var_os("PATH").unwrap();
+    let path = [project.home.path().join("bin")].into_iter().chain(std::env::split_paths(&inherited));
+    project.env("PATH", std::env::join_paths(path).unwrap()).env("MESHCTL", super::MESHCTL)
+}
 
-[dependencies]
-anyhow = "1" # for main
-sqlx = { version = "0.8", default-features = false, features = ["postgres"] }
-tokio = { version = "1", features = ["full"] }
-"#;
+/// A folder of a repository.
+fn member(repository: &Project, folder: &str) -> Project {
+    let mut member = repository.clone();
+    member.root.push(folder);
+    member
+}
 
-#[test]
-fn an_application_in_rust_builds_with_the_printed_lines() {
-    let project = Project::new("store").env("CARGO_NET_OFFLINE", "true");
-    let target = project.root.join("target");
-    let build = std::path::Path::new(env!("CARGO_TARGET_TMPDIR")).parent().unwrap();
-    let project = Generated(project.env("CARGO_BUILD_BUILD_DIR", build).env("CARGO_TARGET_DIR", target));
-    project.write("Cargo.toml", MANIFEST);
-    project.write("src/main.rs", "fn main() {}\n");
-    let printed = project.run(0, &format!("meshctl init . --mesh {}", checkout("").display()));
-    assert!(printed.contains("1. Use sqlx 0.9"), "{printed}");
-    assert!(MANIFEST.lines().all(|line| project.read("Cargo.toml").contains(line)));
+/// Runs a script that has to succeed, and returns its output.
+async fn shell(project: &Project, script: &str) -> String {
+    let mut command = project.command("sh");
+    command.args(["-ec", script]).env_remove("VIRTUAL_ENV");
+    expect(0, command).await.out
+}
 
-    project.replace("Cargo.toml", r#""0.8""#, r#""0.9""#);
-    let start = printed.lines().skip_while(|line| !line.contains("In `main`")).skip(2).take(3);
-    let pool = r#"let pool = sqlx::PgPool::connect_lazy("postgres://")?;"#;
-    let body = format!("{pool}{}drop(events);mesh.shutdown().await", String::from_iter(start));
-    project.write(
-        "src/main.rs",
-        &format!("mod mesh_service;\n#[tokio::main]\nasync fn main() -> anyhow::Result<()> {{{body}}}"),
-    );
-    // These let the application reuse this workspace's compiled dependencies.
-    let ours: toml::Table = std::fs::read_to_string(checkout("Cargo.toml")).unwrap().parse().unwrap();
-    let mut workspace = format!(
-        "[workspace]\nmembers = ['services/*']\npackage.edition = '2024'\ndependencies.mesh.path = {:?}\n",
-        checkout("crates/mesh")
-    );
-    workspace += &toml::to_string(&toml::Table::from_iter([("profile".to_owned(), ours["profile"].clone())])).unwrap();
-    project.write("Cargo.toml", &(project.read("Cargo.toml") + &workspace));
-    project.write("Cargo.lock", &std::fs::read_to_string(checkout("Cargo.lock")).unwrap());
-    project.share_dependencies();
+/// Runs `init`, which has to get as far as `sync`. `check` builds the application and runs its tests. Returns the printed steps.
+async fn adopt(application: &Project, service: &str, check: &str) -> String {
+    shell(application, check).await;
+    let printed = application.expect(0, &format!("init . --service {service}")).await.out;
+    assert!(printed.contains("  meshctl sync\n\nThese steps are left"), "{printed}");
+    application.expect(0, "sync --check").await;
+    shell(application, check).await;
 
-    project.run(0, "meshctl sync");
-    assert!(project.read("contracts/catalogue/store.json").contains(r#""store""#));
+    // A clone in another folder can install it.
+    let clone = "git add --all :/; git ls-files :/ | grep vendor/sagamesh-; ! git grep -F \"$(git rev-parse --show-toplevel)\" -- :/";
+    shell(application, clone).await;
+    assert_eq!(application.json(0, "upgrade --dry-run").await["steps"], json!([]));
+    assert!(application.expect(2, "init .").await.err.contains("has a mesh.toml already"));
+    printed
+}
+
+/// The lines of code in the step whose first line ends with this text.
+fn code_of_step(printed: &str, end: &str) -> String {
+    let lines = printed.lines().skip_while(|line| !line.ends_with(end)).skip(1);
+    let code = String::from_iter(lines.take_while(|line| line.starts_with(' ')).flat_map(|line| [line.trim(), "\n"]));
+    assert!(!code.is_empty(), "no step ends with `{end}`:\n{printed}");
+    code
+}
+
+/// Checks that a request to the application reaches its subscriber. Returns the mesh, which still runs.
+async fn sell(application: &Project) -> Dev {
+    let dev = Dev::start(application, "dev --without observer").await;
+    dev.post("store", "/sales/s1", json!({})).await;
+    until(&dev.database("store").await, "select count(*) from mesh.inbox", 1).await;
+    dev
+}
+
+/// Runs a test of the application that publishes one event, on an empty database at `TEST_DATABASE_URL`.
+async fn publishes_in_its_own_test(application: &Project, script: &str) {
+    let postgres = Postgres::start(PostgresOptions::new().without_fsync()).await.unwrap();
+    postgres.create_role_database("tests", "tests").await.unwrap();
+    let url = postgres.url_for("tests", "tests");
+    shell(&application.clone().env("TEST_DATABASE_URL", &url), script).await;
+    until(&sqlx::PgPool::connect(&url).await.unwrap(), "select count(*) from mesh.outbox_events", 1).await;
 }

@@ -246,7 +246,7 @@ fn grow(travel: &Generated) {
     // The check passes although the new event has no subscriber.
     travel.run(0, "meshctl graph --check");
     // With the second saga and its deadline, the whole search takes over a minute.
-    travel.replace_first("services/trips/src/tests.rs", "explore(&[])", r#"explore(&["--budget", "100"])"#);
+    travel.replace_first("services/trips/src/tests.rs", "explore(&[", r#"explore(&["--budget", "100", "#);
     let tests = travel.run(0, "cargo test");
     for test in [
         "issue_ticket::tests::it_conforms",

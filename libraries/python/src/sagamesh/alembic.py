@@ -11,6 +11,8 @@ from __future__ import annotations
 import sys
 from argparse import Namespace
 from collections.abc import Callable
+from functools import partial
+from importlib import import_module
 
 from alembic import command
 from alembic.config import CommandLine, Config
@@ -27,19 +29,43 @@ _APPLIED = "Applied revisions: "
 
 
 def main() -> None:
-    """Takes the arguments of `alembic`."""
-    _CommandLine(prog="alembic").main()
+    """Takes the arguments of `alembic`. For Flask-Migrate, it takes `flask` and the arguments of that program."""
+    if sys.argv[1:2] == ["flask"]:
+        _run_flask(sys.argv[2:])
+    else:
+        _CommandLine(prog="alembic").main()
 
 
 class _CommandLine(CommandLine):
     def run_cmd(self, config: Config, options: Namespace) -> None:
-        is_upgrade = options.cmd[0] is command.upgrade and not options.sql
-        if is_upgrade and _is_past(config, options.revision):
-            print("A later build has migrated the database, which has every revision of this one.")
-            return
-        super().run_cmd(config, options)
-        if is_upgrade:
-            _for_each_database(config, _list_applied)
+        run = partial(super().run_cmd, config, options)
+        if options.cmd[0] is command.upgrade and not options.sql:
+            _upgrade(config, options.revision, run)
+        else:
+            run()
+
+
+def _run_flask(arguments: list[str]) -> None:
+    """Flask-Migrate makes its configuration from the application, and then calls `command.upgrade`."""
+    original = command.upgrade
+
+    def upgrade(config: Config, revision: str, sql: bool = False, tag: str | None = None) -> None:
+        run = partial(original, config, revision, sql=sql, tag=tag)
+        if sql:
+            run()
+        else:
+            _upgrade(config, revision, run)
+
+    command.upgrade = upgrade
+    import_module("flask.cli").cli.main(arguments, prog_name="flask")
+
+
+def _upgrade(config: Config, target: str, run: Callable[[], None]) -> None:
+    if _is_past(config, target):
+        print("A later build has migrated the database, which has every revision of this one.")
+        return
+    run()
+    _for_each_database(config, _list_applied)
 
 
 def _is_past(config: Config, target: str) -> bool:

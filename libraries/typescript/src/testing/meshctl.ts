@@ -6,9 +6,9 @@ import { dirname, join, resolve } from "node:path";
 import { createInterface } from "node:readline";
 
 /** `ended` gives the exit code and the messages. */
-function start(args: readonly string[], project?: string) {
+function start(args: readonly string[], project?: string, variables: Record<string, string> = {}) {
   // Jest gives a test a copy of the environment, which a child gets only if it is passed.
-  const child = spawn(process.env.MESHCTL || "meshctl", args, { cwd: project, env: process.env });
+  const child = spawn(process.env.MESHCTL || "meshctl", args, { cwd: project, env: { ...process.env, ...variables } });
   let errors = "";
   child.stderr.setEncoding("utf8").on("data", (chunk: string) => (errors += chunk));
   child.on("error", (error) => (errors += `${error.message}: put meshctl on the PATH, or its path into MESHCTL`));
@@ -32,6 +32,20 @@ export async function startDatabase(
   const line = await Promise.race([first, ended]);
   if (typeof line !== "string") throw new Error(`\`meshctl dev database ${service}\` failed: ${line.errors}`);
   return { url: (JSON.parse(line) as { url: string }).url, stop };
+}
+
+/**
+ * Lets your application's own tests reach routes that publish. It creates or updates the schema `mesh` in their
+ * database, and sets `MESH_DATABASE_URL` to that database. The events stay in its outbox, since no sidecar runs.
+ */
+export async function prepareDatabase(service: string, url: string): Promise<void> {
+  const variables = { MESH_DATABASE_URL: url, MESH_MIGRATION_DATABASE_URL: url };
+  const { child, ended } = start(["sidecar", service, "migrate"], undefined, variables);
+  let printed = "";
+  child.stdout.setEncoding("utf8").on("data", (chunk: string) => (printed += chunk));
+  const { code, errors } = await ended;
+  if (code !== 0) throw new Error(`\`meshctl sidecar ${service} migrate\` failed:\n${printed}${errors}`);
+  process.env.MESH_DATABASE_URL = url;
 }
 
 function nearestProject(folder: string): string | undefined {

@@ -49,6 +49,18 @@ def copy(url: str) -> Iterator[str]:
             server.execute(SQL("drop database {}").format(Identifier(name)))
 
 
+def prepare_database(service: str, url: str) -> None:
+    """Lets your application's own tests reach routes that publish, by creating the schema `mesh` in their database.
+
+    The events stay in its outbox, since no sidecar runs.
+    """
+    variables = {**os.environ, "MESH_DATABASE_URL": url, "MESH_MIGRATION_DATABASE_URL": url}
+    command = [meshctl(), "sidecar", service, "migrate"]
+    ran = subprocess.run(command, env=variables, capture_output=True, text=True, check=False)
+    if ran.returncode != 0:
+        raise RuntimeError(f"`meshctl sidecar {service} migrate` failed:\n{ran.stdout}{ran.stderr}")
+
+
 def meshctl() -> str:
     beside = shutil.which("meshctl", path=Path(sys.executable).parent)
     if found := os.environ.get("MESHCTL") or beside or shutil.which("meshctl"):
