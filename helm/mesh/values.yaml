@@ -302,6 +302,9 @@ securityContext:
       - ALL
 # -- Annotations of all pods, those of Jobs and of `helm test` included.
 podAnnotations: {}
+# -- Annotations that override those for the pods of Jobs and of `helm test`. An injected agent keeps such a pod from ending, so for Vault
+# set `vault.hashicorp.com/agent-pre-populate-only: "true"` here.
+jobPodAnnotations: {}
 # -- Labels of all pods, that of `helm test` and those of `devStack` included.
 podLabels: {}
 # -- Node selector of the pods.

@@ -11,7 +11,7 @@ fullnameOverride: ""
 image:
   # -- Image registry. Defaults to `global.imageRegistry`.
   registry: ""
-  # -- Image name, required. Its entry point must be the service's program.
+  # -- Image name, required. Its entry point must be the service's program, unless you set `command`.
   repository: ""
   # -- Image tag. It or `digest` is required, except for an image below `event-mesh/`, which defaults to the chart's `appVersion`. In a
   # file, quote it: YAML reads 1.0 as 1.
@@ -22,6 +22,19 @@ image:
   pullPolicy: IfNotPresent
 # -- Secrets for pulling the image, as `- name: NAME`.
 imagePullSecrets: []
+
+# -- The program's command, in place of its image's. Kubernetes expands `$(MESH_LISTEN)` in it. For a service in Rust, the chart appends
+# a subcommand, such as `serve` or `migrate`.
+command: []
+# Probes of the program's container. Each replaces the chart's own of that kind. Beside a sidecar, a probe of the program's port needs
+# `sidecar.expose`, and the sidecar keeps its probes.
+probes:
+  # -- Its `startupProbe`.
+  startup: {}
+  # -- Its `livenessProbe`. Beside a sidecar, the default restarts a program that hangs.
+  liveness: {}
+  # -- Its `readinessProbe`.
+  readiness: {}
 
 # -- Number of pods, two by default. Do not set it together with autoscaling.
 replicaCount: null
@@ -166,6 +179,8 @@ sidecar:
   env: {}
   # -- The port on which the program listens.
   port: 3000
+  # -- The path below which the program serves, such as `/shop`.
+  path: ""
   # -- Whether the Service offers that port too, for the program's own API. Otherwise it listens on loopback.
   expose: false
   # -- Secret with the Standard Webhooks secret, with which the sidecar signs requests and the program verifies them. With
@@ -224,6 +239,11 @@ extraEnvFrom: []
 extraVolumes: []
 # -- Extra mounts of all containers, including `migrate`.
 extraVolumeMounts: []
+# -- Extra containers beside the service, as a list of `Container`. No Job has them.
+extraContainers: []
+# -- Extra init containers, which come first in every pod that uses the database, those of Jobs included. Give a proxy
+# `restartPolicy: Always`, so that it keeps running and lets a Job end.
+extraInitContainers: []
 # -- Extra objects of the release, as maps or as template text.
 extraObjects: []
 
@@ -247,6 +267,9 @@ serviceAccount:
 
 # -- Annotations of all pods, those of Jobs and of `helm test` included.
 podAnnotations: {}
+# -- Annotations that override those for the pods of Jobs and of `helm test`. An injected agent keeps such a pod from ending, so for Vault
+# set `vault.hashicorp.com/agent-pre-populate-only: "true"` here.
+jobPodAnnotations: {}
 # -- Labels of all pods, those of migrations and of `helm test` included.
 podLabels: {}
 # -- Pod security context. Set a key to `""` to omit it, such as `runAsUser` on OpenShift. Null works too, except in a parent

@@ -16,6 +16,7 @@ mod host;
 mod images;
 mod node;
 mod nodes;
+mod own_chart;
 mod page;
 mod parent;
 mod production;

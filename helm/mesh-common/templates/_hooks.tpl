@@ -83,3 +83,8 @@ the chart refuse a repeated name, and `lookup` gives them nothing.
 
 {{/* `true` if the release includes the chart `mesh`, which redefines this. An empty definition never replaces another. */}}
 {{- define "mesh-common.releaseHasMesh" }}{{ end }}
+
+{{/* The annotations of a pod that runs once, as JSON. An injected agent must be told to end with it. */}}
+{{- define "mesh-common.jobPodAnnotations" -}}
+{{- mergeOverwrite dict (.Values.podAnnotations | default dict) (.Values.jobPodAnnotations | default dict) | toJson }}
+{{- end }}

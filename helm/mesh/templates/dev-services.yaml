@@ -6,8 +6,7 @@ chart `service`, to which files/service is a link, once for each values file.
 {{- fail "mesh: devStack.services needs global.devStack.enabled=true. Outside a trial, install each service with the chart service" }}
 {{- end }}
 {{- $templates := "" }}
-{{- range $path, $_ := .Files.Glob "files/service/templates/_*.tpl" }}{{ $templates = print $templates ($.Files.Get $path) }}{{ end }}
-{{- range list "deployment" "provisioning" "service" "serviceaccount" "start-hook" "subscribers" "tests" }}
+{{- range list "deployment" "jobs" "service" "serviceaccount" "tests" }}
 {{- $templates = print $templates "\n---\n" ($.Files.Get (printf "files/service/templates/%s.yaml" .)) }}
 {{- end }}
 {{- $chart := dict "Name" "service" "IsRoot" false "Version" .Chart.Version "AppVersion" .Chart.AppVersion }}

@@ -24,7 +24,7 @@ spec:
       labels:
         {{- include "mesh-common.podLabels" $of | nindent 8 }}
       annotations:
-        {{- toYaml (merge (include "mesh-common.fileAnnotations" $files | fromYaml) (.Values.podAnnotations | default dict)) | nindent 8 }}
+        {{- toYaml (merge (include "mesh-common.fileAnnotations" $files | fromYaml) (include "mesh-common.jobPodAnnotations" . | fromJson)) | nindent 8 }}
     spec:
       {{- include "mesh-common.pod" $of | nindent 6 }}
       restartPolicy: Never

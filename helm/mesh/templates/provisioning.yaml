@@ -34,7 +34,7 @@ spec:
     metadata:
       labels:
         {{- include "mesh-common.podLabels" $of | nindent 8 }}
-      annotations: {{ toJson .Values.podAnnotations }}
+      annotations: {{ include "mesh-common.jobPodAnnotations" . }}
     spec:
       {{- include "mesh-common.pod" $of | nindent 6 }}
       restartPolicy: Never
@@ -54,7 +54,7 @@ template:
   metadata:
     labels:
       {{- include "mesh-common.podLabels" $of | nindent 6 }}
-    {{- with .Values.podAnnotations }}
+    {{- with include "mesh-common.jobPodAnnotations" . | fromJson }}
     annotations:
       {{- toYaml . | nindent 6 }}
     {{- end }}

@@ -27,7 +27,7 @@ spec:
         metadata:
           labels:
             {{- include "mesh-common.podLabels" $of | nindent 12 }}
-          {{- with .Values.podAnnotations }}
+          {{- with include "mesh-common.jobPodAnnotations" . | fromJson }}
           annotations:
             {{- toYaml . | nindent 12 }}
           {{- end }}

@@ -7,7 +7,7 @@ metadata:
   labels:
     {{- include "mesh-common.podLabels" $of | nindent 4 }}
   annotations:
-    {{- toYaml (merge (include "mesh-common.testAnnotations" . | fromYaml) (.Values.podAnnotations | default dict)) | nindent 4 }}
+    {{- toYaml (merge (include "mesh-common.testAnnotations" . | fromYaml) (include "mesh-common.jobPodAnnotations" . | fromJson)) | nindent 4 }}
 spec:
   {{- include "mesh-common.pod" $of | nindent 2 }}
   restartPolicy: Never

@@ -36,25 +36,11 @@ spec:
       {{- include "mesh-common.spread" $of | nindent 6 }}
       {{- include "service.initContainers" . | nindent 6 }}
       containers:
-        - name: serve
-          args: ["serve"]
-          {{- include "service.container" . | nindent 10 }}
-          env:
-            {{- include "service.serveEnv" . | nindent 12 }}
-          ports:
-            - name: http
-              containerPort: {{ .Values.config.port }}
-          {{- include "service.probes" . | nindent 10 }}
-          {{- with include "service.preStop" . }}
-          lifecycle:
-            preStop:
-              sleep:
-                seconds: {{ . }}
-          {{- end }}
-          resources:
-            {{- include "service.serveResources" . | nindent 12 }}
-          {{- include "service.mounts" . | nindent 10 }}
+        {{- include "service.serve" . | nindent 8 }}
         {{- if .Values.sidecar.of }}
         {{- include "service.program" . | nindent 8 }}
+        {{- end }}
+        {{- with .Values.extraContainers }}
+        {{- toYaml . | nindent 8 }}
         {{- end }}
       {{- include "service.podVolumes" . | nindent 6 }}

@@ -87,24 +87,3 @@ spec:
     {{- include "service.directEgress" .root | nindent 4 }}
     {{- end }}
 {{- end }}
-{{- /* A pooler stands before the server, and some have to reach that itself. */}}
-{{- define "service.directEgress" -}}
-{{- if or .Values.database.migration.existingSecret .Values.database.relay.existingSecret }}
-{{- include "mesh-common.egress" .Values.networkPolicy.directDatabase }}
-{{- end }}
-{{- end }}
-{{- /* The ways out of a service's pod. */}}
-{{- define "service.egress" -}}
-{{ include "mesh-common.dnsEgress" .Values.networkPolicy.dns }}
-{{- include "mesh-common.egress" .Values.networkPolicy.nats | nindent 0 }}
-{{- if .Values.database.enabled }}
-{{- include "mesh-common.egress" .Values.networkPolicy.database | nindent 0 }}
-{{- include "service.directEgress" . | nindent 0 }}
-{{- end }}
-{{- if .Values.config.otlpEndpoint }}
-{{- include "mesh-common.egress" .Values.networkPolicy.otlp | nindent 0 }}
-{{- end }}
-{{- with .Values.networkPolicy.extraEgress }}
-{{- toYaml . | nindent 0 }}
-{{- end }}
-{{- end }}

@@ -7,12 +7,13 @@ metadata:
   labels:
     {{- include "mesh-common.podLabels" $of | nindent 4 }}
   annotations:
-    {{- toYaml (merge (include "mesh-common.testAnnotations" . | fromYaml) (.Values.podAnnotations | default dict)) | nindent 4 }}
+    {{- toYaml (merge (include "mesh-common.testAnnotations" . | fromYaml) (include "mesh-common.jobPodAnnotations" . | fromJson)) | nindent 4 }}
 spec:
   {{- include "mesh-common.pod" $of | nindent 2 }}
   serviceAccountName: {{ include "mesh-common.serviceAccountName" . }}
   restartPolicy: Never
   activeDeadlineSeconds: 120
+  {{- include "service.withExtra" (dict "key" "initContainers" "items" (include "service.extraInitContainers" .)) | nindent 2 }}
   containers:
     # It is told what the service is told, the address of a separate relay included, and changes nothing.
     - name: check

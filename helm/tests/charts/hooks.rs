@@ -98,6 +98,21 @@ fn argo_cd_runs_the_plain_jobs_on_every_sync() {
     }
 }
 
+/// Argo CD renders without a cluster, and runs the hooks of an upgrade on its first sync too.
+#[test]
+fn under_argo_cd_the_new_build_starts_with_the_pods_account_once_that_exists() {
+    let manifest = service(&[DECLARED]).manifest;
+    let (start, pods) = (manifest.the("Job", "shop-start"), manifest.the("Deployment", "shop"));
+    assert_eq!([&start.pod()["serviceAccountName"], &pods.pod()["serviceAccountName"]], ["shop", "shop"]);
+    let apply = manifest.the("Job", "shop-apply");
+    for (object, wave) in [(manifest.the("ServiceAccount", "shop"), "-3"), (start, "-2"), (apply, "-1")] {
+        assert_eq!(object.at("/metadata/annotations/argocd.argoproj.io~1sync-wave"), wave);
+    }
+    for job in [start, apply] {
+        assert_eq!(job.at("/metadata/annotations/argocd.argoproj.io~1hook"), "Sync");
+    }
+}
+
 #[test]
 fn the_migration_hook_uses_an_existing_service_account() {
     let manifest = service(&[DECLARED, "serviceAccount.create=false,serviceAccount.name=cloud-sql"]).manifest;

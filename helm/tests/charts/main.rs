@@ -12,6 +12,7 @@ mod names;
 mod network;
 mod observer;
 mod order;
+mod own_chart;
 mod packages;
 mod parents;
 mod pods;

@@ -162,10 +162,10 @@ fn the_listen_address_changes_only_mesh_listen() {
 }
 
 /// Labels used for billing, admission or network policies must also be on Jobs and test pods, and so must the annotations
-/// that configure a proxy.
+/// that configure a proxy. Those pods can have others, with which an injected agent lets them end.
 #[test]
 fn pod_labels_and_annotations_are_on_every_pod() {
-    let team = "podLabels.team=checkout,podAnnotations.proxy=none";
+    let team = "podLabels.team=checkout,podAnnotations.proxy=none,podAnnotations.agent=stays,jobPodAnnotations.agent=ends";
     let cases = [
         (
             service(&[team, "relay.mode=deployment", "migrations.mode=hook"]),
@@ -183,6 +183,8 @@ fn pod_labels_and_annotations_are_on_every_pod() {
         for workload in rendering.manifest.workloads() {
             assert_eq!(metadata(workload)["labels"]["team"], "checkout", "{workload:?}");
             assert_eq!(metadata(workload)["annotations"]["proxy"], "none", "{workload:?}");
+            let is_lasting = matches!(workload.kind(), "Deployment" | "StatefulSet");
+            assert_eq!(metadata(workload)["annotations"]["agent"], if is_lasting { "stays" } else { "ends" });
         }
     }
 }

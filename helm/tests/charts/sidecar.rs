@@ -39,6 +39,7 @@ fn program_and_sidecar_share_a_pod_and_only_the_sidecar_has_nats_credentials() {
     assert!(text.starts_with(&format!("{declared}\n[schemas]\n")), "{text}");
     assert_eq!(variable(sidecar, "MESH_PROGRAM_URL")["value"], "http://127.0.0.1:3000");
     assert_eq!(variable(sidecar, "SAGAMESH_BUILD")["value"], "0.1.0", "the tag of the program's image");
+    assert_eq!(variable(program, "SAGAMESH_BUILD")["value"], "0.1.0");
     assert_eq!(variable(program, "MESH_LISTEN")["value"], "127.0.0.1:3000");
     // A probe cannot name the port of another container.
     let of_sidecar = json!({ "path": "/livez?of=program", "port": sidecar["ports"][0]["containerPort"] });
@@ -55,6 +56,32 @@ fn a_program_is_exposed_only_with_signatures() {
         assert_eq!(variable(&containers[1], "MESH_LISTEN")["value"], "0.0.0.0:3000");
         assert_eq!(rendering.manifest.of("Service")[0].at("/spec/ports/1/targetPort"), "program");
     }
+}
+
+#[test]
+fn the_program_takes_a_command_probes_a_path_and_further_containers() {
+    let own = "command={serve,$(MESH_LISTEN)},probes.readiness.exec.command={check},migrations.mode=hook";
+    let further = "extraContainers[0].name=logs,extraInitContainers[0].name=proxy";
+    let manifest = members(&[own, further, "sidecar.path=/shop"]).manifest;
+    let pods = manifest.the("Deployment", "members");
+    let (program, sidecar) = (pods.container("program"), pods.container("serve"));
+    assert_eq!(program["command"], json!(["serve", "$(MESH_LISTEN)"]));
+    assert_eq!(manifest.the("Job", "members-start").container("program")["command"], program["command"]);
+    assert_eq!(program["readinessProbe"], json!({ "exec": { "command": ["check"] } }));
+    assert_eq!(program["livenessProbe"]["httpGet"]["path"], "/livez?of=program");
+    assert_eq!(sidecar["command"][0], "/app");
+    assert_eq!(sidecar["readinessProbe"]["httpGet"]["path"], "/readyz");
+    assert_eq!(variable(sidecar, "MESH_PROGRAM_URL")["value"], "http://127.0.0.1:3000/shop");
+    for workload in manifest.workloads() {
+        let names = Vec::from_iter(workload.containers().into_iter().map(|it| it["name"].as_str().unwrap()));
+        assert_eq!(names.contains(&"logs"), workload == pods, "it would keep {workload:?} from ending");
+        assert!(names[0] == "proxy" || names == ["streams"], "{workload:?} has {names:?}");
+    }
+
+    let in_rust = super::service(&[own]).manifest;
+    let serve = in_rust.the("Deployment", "shop").container("serve");
+    assert_eq!([&serve["command"], &serve["readinessProbe"]], [&program["command"], &program["readinessProbe"]]);
+    assert_eq!(in_rust.the("Job", "shop-migrate").container("migrate")["command"], program["command"]);
 }
 
 /// The Python library's tests run that script with Alembic.

@@ -19,6 +19,7 @@ pub struct Helm {
 pub struct Values {
     files: Vec<PathBuf>,
     set: Vec<String>,
+    texts: Vec<String>,
     release: Option<String>,
     kubernetes: Option<String>,
     api: Option<String>,
@@ -70,6 +71,13 @@ impl Values {
         self
     }
 
+    /// A value that is the text of a file, by its path from the root of the checkout.
+    #[must_use]
+    pub fn set_file(mut self, key: &str, path: &str) -> Self {
+        self.texts.push(format!("--set-file={key}={}", root().join(path).display()));
+        self
+    }
+
     /// The name of the release, in place of `shop`.
     #[must_use]
     pub fn release(mut self, name: &str) -> Self {
@@ -95,7 +103,7 @@ impl Values {
         let files = self.files.iter().flat_map(|file| ["--values".to_owned(), file.display().to_string()]);
         let set = self.set.iter().flat_map(|value| ["--set".to_owned(), value.clone()]);
         let version = self.kubernetes.iter().flat_map(|version| ["--kube-version".to_owned(), version.clone()]);
-        files.chain(set).chain(version).collect()
+        files.chain(set).chain(self.texts.clone()).chain(version).collect()
     }
 }
 

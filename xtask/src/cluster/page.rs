@@ -48,6 +48,7 @@ pub(super) struct Page {
     pub(super) uninstall: [String; 1],
     pub(super) project_trial: [String; 4],
     pub(super) project: [String; 4],
+    pub(super) own_chart: [String; 1],
 }
 
 type Sections = BTreeMap<String, Vec<String>>;
@@ -84,10 +85,12 @@ impl Page {
             uninstall: take(&mut sections, &["Uninstall"])?,
             project_trial: take(&mut sections, &["Try the project"])?,
             project: take(&mut sections, &["Build the images", "Install the mesh", "Install the services"])?,
+            own_chart: take(&mut sections, &["Install your chart"])?,
         };
         take::<{ NOT_RUN.len() }>(&mut sections, &NOT_RUN)?;
         // A system test runs this page, which needs no cluster.
         sections.remove("Without Kubernetes");
+        sections.remove("Admit another team");
         ensure!(sections.is_empty(), "no stage runs these sections of {PAGES}: {:?}", sections.keys());
         Ok(page)
     }

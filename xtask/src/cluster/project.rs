@@ -67,7 +67,7 @@ async fn expire_jobs(shell: &Shell, namespace: &str, release: &str) -> anyhow::R
 }
 
 /// With the default replicas and requests, the pods do not fit on a node with two cores.
-fn shrink(shell: &Shell, file: &str) -> anyhow::Result<()> {
+pub(super) fn shrink(shell: &Shell, file: &str) -> anyhow::Result<()> {
     let mut values = File::options().append(true).open(shell.desk.join(file))?;
     let resources = "resources: { requests: { cpu: 50m } }";
     Ok(writeln!(values, "replicaCount: 1\n{resources}\nrelay: {{ {resources} }}")?)

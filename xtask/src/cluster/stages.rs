@@ -3,12 +3,14 @@
 use super::evidence::{has_captured, is_green, nothing_has_failed};
 use super::page::Page;
 use super::shell::Shell;
-use super::{given, nodes, production, project, release};
+use super::{given, nodes, own_chart, production, project, release};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub(super) enum Stage {
     /// A Python and a TypeScript project from two repositories: a trial, then upgrade, rollback, and failed and refused deployments under load
     Project,
+    /// One service of the Python project in a team's own chart: install and upgrade
+    OwnChart,
     /// The shop with servers of its own, and a first order
     Trial,
     /// The shop in production, a team's subscriber, upgrade, rollback, a new key and new certificates under load, uninstall
@@ -25,6 +27,7 @@ impl Stage {
     pub(super) async fn run(self, shell: &Shell) -> anyhow::Result<()> {
         let namespaces: &[&str] = match self {
             Self::Project => &project::NAMESPACES,
+            Self::OwnChart => &own_chart::NAMESPACES,
             Self::Nodes => &["travel"],
             Self::Trial => &["shop"],
             Self::Production => &production::NAMESPACES,
@@ -41,6 +44,7 @@ impl Stage {
         given::namespaces(shell, namespaces).await?;
         let ended = match self {
             Self::Project => project::run(shell, &page).await,
+            Self::OwnChart => own_chart::run(shell, &page).await,
             Self::Nodes => nodes::run(shell, &page).await,
             Self::Trial => trial(shell, &page).await,
             Self::Production => production::run(shell, &page).await,

@@ -16,7 +16,7 @@ use super::plan::Plan;
 use super::schemas::Schemas;
 use super::sidecar::schemas_table;
 
-pub(super) const FOLDER: &str = "helm/values";
+pub(crate) const FOLDER: &str = "helm/values";
 
 /// The first line of a generated file. Helm merges several files, so a user's own values belong in a second one.
 const MARK: &str =

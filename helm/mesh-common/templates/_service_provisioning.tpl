@@ -29,6 +29,11 @@
     {{- toYaml $values.migrations.resources | nindent 4 }}
 {{- end }}
 
+{{/* They come first, because the migrations may need one, such as a proxy for the database. */}}
+{{- define "service.extraInitContainers" -}}
+{{- with .Values.extraInitContainers }}{{ toYaml . }}{{ end }}
+{{- end }}
+
 {{/*
 The init containers of a pod. In a trial the servers start together with it, and it waits for them instead of failing. Elsewhere a pod
 must be able to start while NATS is down.
@@ -46,7 +51,7 @@ must be able to start while NATS is down.
 {{- $containers = print (include "service.meshctl" (dict "root" . "name" "wait" "args" $args)) "\n  env:" (include "mesh-common.natsEnv" . | nindent 4) -}}
 {{- with include "mesh-common.natsMounts" . | trim }}{{ $containers = print $containers "\n  volumeMounts:" (nindent 4 .) }}{{ end -}}
 {{- end -}}
-{{- $containers = print $containers (include "service.installCheck" .) (include "service.migrations" .) -}}
+{{- $containers = print (include "service.extraInitContainers" .) (ternary "" "\n" (empty $containers)) $containers (include "service.installCheck" .) (include "service.migrations" .) -}}
 {{- include "service.withExtra" (dict "key" "initContainers" "items" $containers) }}
 {{- end }}
 
@@ -86,10 +91,31 @@ sync as an install and runs the hooks on the first one too.
 */}}
 {{- define "service.startsFirst" -}}
 {{- $values := .Values -}}
-{{- $hasIdentity := and $values.serviceAccount.create $values.serviceAccount.annotations -}}
-{{- $bringsObjects := or (not .Chart.IsRoot) $values.extraObjects (and .Release.IsInstall $hasIdentity) -}}
-{{- $mayNeedThem := or .Release.IsInstall $values.extraEnvFrom $values.extraVolumes (contains "KeyRef" (toJson $values.extraEnv)) -}}
-{{- if and (include "service.provisions" .) (not (and $bringsObjects $mayNeedThem)) }}true{{ end }}
+{{- $bringsObjects := or (not .Chart.IsRoot) .isOwnChart $values.extraObjects -}}
+{{- $extras := or $values.extraEnvFrom $values.extraVolumes (regexMatch "KeyRef|envFrom" (toJson (list $values.extraEnv $values.extraInitContainers))) -}}
+{{- $mayNeedThem := or .Release.IsInstall $extras -}}
+{{- if and (include "service.provisions" .) (not (and $bringsObjects $mayNeedThem)) (not (include "service.upgradeAddsAccount" .)) }}true{{ end }}
+{{- end }}
+
+{{/* `true` if this upgrade creates the pods' ServiceAccount. Every namespace has the account `default`, unless `lookup` sees no cluster. */}}
+{{- define "service.upgradeAddsAccount" -}}
+{{- if and .Release.IsUpgrade .Values.serviceAccount.create (lookup "v1" "ServiceAccount" .Release.Namespace "default") }}
+{{- if not (lookup "v1" "ServiceAccount" .Release.Namespace (include "mesh-common.serviceAccountName" .)) }}true{{ end }}
+{{- end }}
+{{- end }}
+
+{{/*
+The new build is started under the pods' ServiceAccount, which on a first sync of Argo CD would not exist before the hooks. So there the
+account, that Job and the one that applies the declarations are the first three waves of the sync itself. Helm ignores these annotations.
+*/}}
+{{- define "service.startsInWaves" -}}
+{{- if and .Values.serviceAccount.create (include "service.startsFirst" .) }}true{{ end }}
+{{- end }}
+
+{{- define "service.waveAnnotations" -}}
+argocd.argoproj.io/hook: Sync
+argocd.argoproj.io/hook-delete-policy: BeforeHookCreation,HookSucceeded
+argocd.argoproj.io/sync-wave: {{ quote . }}
 {{- end }}
 
 {{/* Places the hooks around the migration's, whose weight the values may set. */}}

@@ -90,8 +90,14 @@
 
 {{- define "service.container" -}}
 image: {{ include (ternary "mesh-common.image" "service.sidecarImage" (empty .Values.sidecar.of)) . | quote }}
-{{- include "service.sidecarCommand" . }}
+{{- include "service.sidecarCommand" . | default (include "service.command" .) }}
 {{ include "service.containerSettings" . }}
+{{- end }}
+
+{{- define "service.command" -}}
+{{- with .Values.command }}
+command: {{ toJson . }}
+{{- end }}
 {{- end }}
 
 {{- define "service.containerSettings" -}}
@@ -160,11 +166,39 @@ envFrom:
 {{- end }}
 {{- end }}
 
+{{/* The container of the runtime: a service in Rust, or a sidecar. In a team's own pod, its names must not be those of the team. */}}
+{{- define "service.serve" -}}
+- name: {{ ternary "serve" "mesh" (not .isOwnChart) }}
+  args: ["serve"]
+  {{- include "service.container" . | nindent 2 }}
+  env:
+    {{- include "service.serveEnv" . | nindent 4 }}
+  ports:
+    - name: {{ include "service.portName" . }}
+      containerPort: {{ .Values.config.port }}
+  {{- $probes := include "service.probes" . }}
+  {{- if not .Values.sidecar.of }}{{ $probes = include "service.programProbes" (dict "root" . "ours" $probes) }}{{ end }}
+  {{- $probes | nindent 2 }}
+  {{- with include "service.preStop" . }}
+  lifecycle:
+    preStop:
+      sleep:
+        seconds: {{ . }}
+  {{- end }}
+  resources:
+    {{- include "service.serveResources" . | nindent 4 }}
+  {{- include "service.mounts" . | nindent 2 }}
+{{- end }}
+
+{{- define "service.portName" -}}
+{{ ternary "http" "mesh" (not .isOwnChart) }}
+{{- end }}
+
 {{- define "service.probes" -}}
 startupProbe:
   httpGet:
     path: /livez
-    port: http
+    port: {{ include "service.portName" . }}
   periodSeconds: 2
   timeoutSeconds: 2
   failureThreshold: {{ max 1 (div (int .Values.startupSeconds) 2) }}
@@ -172,15 +206,24 @@ startupProbe:
 livenessProbe:
   httpGet:
     path: /livez
-    port: http
+    port: {{ include "service.portName" . }}
   periodSeconds: 10
   timeoutSeconds: 5
   failureThreshold: 6
 readinessProbe:
   httpGet:
     path: /readyz
-    port: http
+    port: {{ include "service.portName" . }}
   periodSeconds: 5
   timeoutSeconds: 3
   failureThreshold: 2
+{{- end }}
+
+{{/* The probes of the program's container: `dict "root" $ "ours" TEXT`. Each one in the values replaces ours as a whole. */}}
+{{- define "service.programProbes" -}}
+{{- $probes := fromYaml .ours }}
+{{- range $kind, $probe := .root.Values.probes }}
+{{- if $probe }}{{ $_ := set $probes (print $kind "Probe") $probe }}{{ end }}
+{{- end }}
+{{- toYaml $probes }}
 {{- end }}

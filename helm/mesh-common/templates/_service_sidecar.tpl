@@ -2,6 +2,13 @@
 With `sidecar.of`, `image` is a program in another language. The chart's usual containers run the sidecar, and these are added.
 */}}
 
+{{/* The sidecar names this build in the events of deliveries, and a library in those of requests. */}}
+{{- define "service.buildEnv" -}}
+- name: SAGAMESH_BUILD
+  {{- /* A tag may end in a digest, which a build's name has no room for. */}}
+  value: {{ .Values.image.digest | default "" | trimPrefix "sha256:" | trunc 12 | default (include "mesh-common.tag" . | splitList "@" | first) | quote }}
+{{- end }}
+
 {{- define "service.sidecarImage" -}}
 {{- $registry := (.Values.global).imageRegistry | default .Values.image.registry -}}
 {{- $default := dict "registry" $registry "repository" "event-mesh/sidecar" "tag" .Chart.AppVersion -}}
@@ -32,11 +39,9 @@ command: ["/app", "sidecar", {{ quote . }}]
 - name: MESH_SUBSCRIBERS_TOML
   value: {{ .Values.sidecar.subscribers | replace "$" "$$" | toJson }}
 {{- end }}
-- name: SAGAMESH_BUILD
-  {{- /* A tag may end in a digest, which a build's name has no room for. */}}
-  value: {{ .Values.image.digest | default "" | trimPrefix "sha256:" | trunc 12 | default (include "mesh-common.tag" . | splitList "@" | first) | quote }}
+{{ include "service.buildEnv" . }}
 - name: MESH_PROGRAM_URL
-  value: {{ printf "http://%s:%d" (ternary "[::1]" "127.0.0.1" (contains ":" .Values.config.address)) (int .Values.sidecar.port) | quote }}
+  value: {{ printf "http://%s:%d%s" (ternary "[::1]" "127.0.0.1" (contains ":" .Values.config.address)) (int .Values.sidecar.port) (.Values.sidecar.path | default "") | quote }}
 {{- include "service.webhookSecret" . }}
 {{- end }}
 {{- end }}
@@ -147,18 +152,42 @@ keep an older build from starting. So `python -m alembic` and `alembic` run thro
 {{- end }}
 {{- end }}
 
-{{/* The program's container, without its ports and probes. */}}
-{{- define "service.programProcess" -}}
+{{/* All variables of the program that serves. */}}
+{{- define "service.programServeEnv" -}}
 {{- $sidecar := .Values.sidecar -}}
 {{- $hosts := ternary (list "[::]" "[::1]") (list "0.0.0.0" "127.0.0.1") (contains ":" .Values.config.address) -}}
+- name: MESH_LISTEN
+  value: {{ printf "%s:%d" (ternary (first $hosts) (last $hosts) $sidecar.expose) (int $sidecar.port) | quote }}
+{{ include "service.buildEnv" . }}
+{{ include "mesh-common.databaseEnv" (dict "root" .) }}
+{{- include "service.webhookSecret" . }}
+{{- include "service.programEnv" . }}
+{{- end }}
+
+{{/* The program's container, without its ports and probes. */}}
+{{- define "service.programProcess" -}}
 - name: program
-  {{- include "service.programContainer" (dict "root" .) | nindent 2 }}
+  {{- print (include "service.programContainer" (dict "root" .)) (include "service.command" .) | nindent 2 }}
   env:
-    - name: MESH_LISTEN
-      value: {{ printf "%s:%d" (ternary (first $hosts) (last $hosts) $sidecar.expose) (int $sidecar.port) | quote }}
-    {{- include "mesh-common.databaseEnv" (dict "root" .) | nindent 4 }}
-    {{- include "service.webhookSecret" . | nindent 4 }}
-    {{- include "service.programEnv" . | nindent 4 }}
+    {{- include "service.programServeEnv" . | nindent 4 }}
+{{- end }}
+
+{{- define "service.defaultProgramProbes" -}}
+# The sidecar tells whether the program hangs. One that is busy, or whose database is down, passes.
+livenessProbe:
+  httpGet:
+    path: /livez?of=program
+    port: {{ int .Values.config.port }}
+  initialDelaySeconds: {{ int .Values.startupSeconds }}
+  periodSeconds: 10
+  timeoutSeconds: 5
+  failureThreshold: 6
+{{- if .Values.sidecar.expose }}
+readinessProbe:
+  tcpSocket:
+    port: program
+  periodSeconds: 5
+{{- end }}
 {{- end }}
 
 {{- define "service.program" -}}
@@ -168,20 +197,8 @@ keep an older build from starting. So `python -m alembic` and `alembic` run thro
   ports:
     - name: program
       containerPort: {{ $sidecar.port }}
-  readinessProbe:
-    tcpSocket:
-      port: program
-    periodSeconds: 5
   {{- end }}
-  # The sidecar tells whether the program hangs. One that is busy, or whose database is down, passes.
-  livenessProbe:
-    httpGet:
-      path: /livez?of=program
-      port: {{ int .Values.config.port }}
-    initialDelaySeconds: {{ int .Values.startupSeconds }}
-    periodSeconds: 10
-    timeoutSeconds: 5
-    failureThreshold: 6
+  {{- include "service.programProbes" (dict "root" . "ours" (include "service.defaultProgramProbes" .)) | nindent 2 }}
   {{- with include "service.preStop" . }}
   # It stops after the sidecar has stopped posting.
   lifecycle:

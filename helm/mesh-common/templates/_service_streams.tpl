@@ -6,9 +6,9 @@ A Job of `meshctl streams`. It takes a dict with:
   deadline          in seconds
   ifReachable       whether it passes while NATS is down
   events, weight    if it is a hook
+  wave              if Argo CD runs it after the ServiceAccount: see `service.waveAnnotations`
 */}}
 {{- define "service.job" -}}
-{{- $values := .root.Values }}
 {{- $of := dict "root" .root "component" "provisioning" -}}
 ---
 apiVersion: batch/v1
@@ -21,6 +21,9 @@ metadata:
     {{- if .events }}
     {{- include "mesh-common.jobHookAnnotations" .events | nindent 4 }}
     helm.sh/hook-weight: {{ int .weight | quote }}
+    {{- with .wave }}
+    {{- include "service.waveAnnotations" . | nindent 4 }}
+    {{- end }}
     {{- else }}
     {{- include "mesh-common.everySync" . | nindent 4 }}
     {{- end }}
@@ -39,7 +42,7 @@ spec:
     metadata:
       labels:
         {{- include "mesh-common.podLabels" $of | nindent 8 }}
-      {{- with $values.podAnnotations }}
+      {{- with include "mesh-common.jobPodAnnotations" .root | fromJson }}
       annotations:
         {{- toYaml . | nindent 8 }}
       {{- end }}

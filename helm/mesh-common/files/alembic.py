@@ -1,0 +1,1 @@
+../../../libraries/python/src/sagamesh/alembic.py
