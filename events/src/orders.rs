@@ -45,7 +45,7 @@ pub struct OrderConfirmed {
 
 /// The order will not be delivered. Whoever charged or reserved for it undoes that.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema, Event)]
-#[event(domain = "orders", key = order_id, undo, end)]
+#[event(domain = "orders", key = order_id, revision = 2, undo, end)]
 pub struct OrderCancelled {
     /// The order, also the key and the correlation id.
     pub order_id: Uuid,
@@ -64,5 +64,7 @@ open_enum! {
         Customer = "customer",
         /// The flow did not end in time.
         Deadline = "deadline",
+        /// A line names a SKU that is not kept in stock.
+        UnknownSku = "unknown_sku",
     }
 }

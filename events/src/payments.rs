@@ -39,7 +39,7 @@ pub struct PaymentDeclined {
 
 /// A payment was credited back to the customer's account, once and in full.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema, Event)]
-#[event(domain = "payments", key = order_id, undo)]
+#[event(domain = "payments", key = order_id, revision = 2, undo)]
 pub struct RefundIssued {
     /// The order whose payment was undone.
     pub order_id: Uuid,
@@ -74,5 +74,7 @@ open_enum! {
         InventoryFailed = "inventory_failed",
         /// The order was cancelled.
         OrderCancelled = "order_cancelled",
+        /// The order names a SKU that is not kept in stock.
+        UnknownSku = "unknown_sku",
     }
 }

@@ -46,7 +46,7 @@ async fn every_capture_replays_identically_and_matches_the_contracts() {
 async fn a_race_replays_deterministically_in_the_captured_order() {
     let (project, file) = (project::shop(), flow("cancelled_before_confirmation"));
     let printed = project.expect(0, &["replay", &file, "--times", "2"]).await.printed();
-    assert!(printed.ends_with("the same in 2 of 2 runs\n"), "{printed}");
+    assert!(printed.ends_with("the same in 2 of 2 runs; only events were compared\n"), "{printed}");
 
     let without_turns = |line: &str| {
         let mut line: Value = serde_json::from_str(line).unwrap();

@@ -68,9 +68,9 @@ fn an_order_that_is_out_of_stock_is_refunded_and_cancelled() -> Result<()> {
         // Three cases: more than is in stock, one of two lines out of stock, and an unknown SKU.
         let baskets: [&[(&str, i64, i64)]; 3] =
             [&[(&few, 3, 100)], &[(&few, 1, 100), (&none, 1, 100)], &[("never-kept", 1, 100)]];
-        for lines in baskets {
+        for (lines, reason) in baskets.into_iter().zip(["out_of_stock", "out_of_stock", "unknown_sku"]) {
             let order = shop.place(customer, "EUR", lines).await?;
-            shop.ends(order, End::Cancelled("out_of_stock")).await?;
+            shop.ends(order, End::Cancelled(reason)).await?;
             let expected = [
                 "orders.order_created",
                 "payments.payment_processed",

@@ -44,6 +44,7 @@ fn because(reason: &CancelReason) -> &'static str {
     match reason {
         CancelReason::PaymentDeclined => ": your payment could not be made. Nothing was charged.",
         CancelReason::OutOfStock => ": we do not have everything that you ordered. Whatever you paid, you get back.",
+        CancelReason::UnknownSku => ": we do not sell everything that you ordered. Whatever you paid, you get back.",
         CancelReason::Customer => ", as you asked. Whatever you paid, you get back.",
         CancelReason::Deadline => ": it could not be completed in time. Whatever you paid, you get back.",
         // The set of reasons is open; one that is added later gets no explanation.

@@ -2,19 +2,19 @@
 
 use std::fmt;
 
-use events::CancelReason;
+use events::{CancelReason, RefundReason};
 
 use super::Status;
 
 /// An event, request or timeout that can change an order.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Input {
     /// The inventory service reserved every line.
     InventoryReserved,
     /// The payments service declined the charge, for good.
     PaymentDeclined,
     /// The payments service refunded the charge.
-    RefundIssued,
+    RefundIssued(RefundReason),
     /// The customer asks to cancel.
     CustomerCancel,
     /// The flow's deadline has passed.
@@ -54,13 +54,14 @@ pub fn on(status: Option<&Status>, input: Input) -> Decision {
         (Some(Status::Pending), InventoryReserved) => Decision::Confirm,
         (Some(Status::Pending), PaymentDeclined) => Decision::Cancel(CancelReason::PaymentDeclined),
         // The only refund that can reach a pending order undoes a charge whose stock could not be reserved.
-        (Some(Status::Pending), RefundIssued) => Decision::Cancel(CancelReason::OutOfStock),
+        (Some(Status::Pending), RefundIssued(RefundReason::UnknownSku)) => Decision::Cancel(CancelReason::UnknownSku),
+        (Some(Status::Pending), RefundIssued(_)) => Decision::Cancel(CancelReason::OutOfStock),
         (Some(Status::Pending), CustomerCancel) => Decision::Cancel(CancelReason::Customer),
         (Some(Status::Pending), Deadline) => Decision::Cancel(CancelReason::Deadline),
         (Some(Status::Confirmed), InventoryReserved | CustomerCancel | Deadline) => {
             Decision::Keep(Kept::AlreadyConfirmed)
         }
-        (Some(Status::Confirmed), PaymentDeclined | RefundIssued) => Decision::Keep(Kept::ContradictsConfirmed),
+        (Some(Status::Confirmed), PaymentDeclined | RefundIssued(_)) => Decision::Keep(Kept::ContradictsConfirmed),
         (Some(Status::Cancelled(_)), _) => Decision::Keep(Kept::AlreadyCancelled),
     }
 }

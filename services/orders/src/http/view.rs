@@ -23,7 +23,7 @@ pub(super) struct OrderView<'a> {
     lines: Vec<LineView<'a>>,
     #[schema(value_type = StatusWord)]
     status: &'static str,
-    /// `payment_declined`, `out_of_stock`, `customer` or `deadline`; more may be added. Null unless cancelled.
+    /// `payment_declined`, `out_of_stock`, `unknown_sku`, `customer` or `deadline`; more may be added. Null unless cancelled.
     #[schema(value_type = Option<String>, required)]
     cancel_reason: Option<&'a CancelReason>,
     /// Starts at 1 and grows with every change.

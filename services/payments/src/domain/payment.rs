@@ -3,7 +3,7 @@
 
 use std::fmt;
 
-use events::{DeclineReason, Money, RefundReason};
+use events::{DeclineReason, FailureReason, Money, RefundReason};
 use uuid::Uuid;
 
 /// The payment state of one order.
@@ -43,12 +43,12 @@ pub struct Charge {
 pub struct NotPositive(i64);
 
 /// An event that can change a payment.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Input {
     /// An order was placed and needs payment.
     OrderCreated(Bill),
     /// The inventory service could not reserve the stock, and will not.
-    InventoryFailed,
+    InventoryFailed(FailureReason),
     /// The order was cancelled.
     OrderCancelled,
 }
@@ -89,15 +89,23 @@ pub fn on(payment: Option<&Payment>, input: Input) -> Decision {
     use Input::{InventoryFailed, OrderCancelled, OrderCreated};
     match (payment, input) {
         (None, OrderCreated(bill)) => Decision::Charge(bill),
-        (None, InventoryFailed | OrderCancelled) => Decision::Block,
+        (None, InventoryFailed(_) | OrderCancelled) => Decision::Block,
         (Some(Payment::Charged(_)), OrderCreated(_)) => Decision::Keep(Kept::AlreadyCharged),
-        (Some(Payment::Charged(charge)), InventoryFailed) => Decision::Refund(*charge, RefundReason::InventoryFailed),
+        (Some(Payment::Charged(charge)), InventoryFailed(why)) => Decision::Refund(*charge, refund_reason(&why)),
         (Some(Payment::Charged(charge)), OrderCancelled) => Decision::Refund(*charge, RefundReason::OrderCancelled),
         (Some(Payment::Declined), OrderCreated(_)) => Decision::Keep(Kept::AlreadyDeclined),
-        (Some(Payment::Declined), InventoryFailed | OrderCancelled) => Decision::Keep(Kept::NothingCharged),
+        (Some(Payment::Declined), InventoryFailed(_) | OrderCancelled) => Decision::Keep(Kept::NothingCharged),
         (Some(Payment::Refunded(_)), _) => Decision::Keep(Kept::AlreadyRefunded),
         (Some(Payment::Blocked), OrderCreated(bill)) => Decision::Decline(bill, DeclineReason::OrderCancelled),
-        (Some(Payment::Blocked), InventoryFailed | OrderCancelled) => Decision::Keep(Kept::AlreadyBlocked),
+        (Some(Payment::Blocked), InventoryFailed(_) | OrderCancelled) => Decision::Keep(Kept::AlreadyBlocked),
+    }
+}
+
+/// Passes on the one failure that orders tells its customers apart.
+fn refund_reason(why: &FailureReason) -> RefundReason {
+    match why {
+        FailureReason::UnknownSku => RefundReason::UnknownSku,
+        _ => RefundReason::InventoryFailed,
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use events::CancelReason;
+use events::{CancelReason, RefundReason};
 
 use super::{Decision, Input, Kept, on};
 use crate::domain::Status;
@@ -10,7 +10,7 @@ use crate::domain::Status;
 const INPUTS: [(Input, &str); 5] = [
     (Input::InventoryReserved, "`InventoryReserved`"),
     (Input::PaymentDeclined, "`PaymentDeclined`"),
-    (Input::RefundIssued, "`RefundIssued`"),
+    (Input::RefundIssued(RefundReason::InventoryFailed), "`RefundIssued`"),
     (Input::CustomerCancel, "customer cancels"),
     (Input::Deadline, "deadline"),
 ];
@@ -56,7 +56,7 @@ fn the_reason_of_a_cancelled_order_makes_no_difference() {
     for reason in ["payment_declined", "out_of_stock", "customer", "deadline", "a_reason_from_the_future"] {
         for (input, _) in INPUTS {
             let cancelled = Status::Cancelled(CancelReason::from(reason));
-            assert_eq!(on(Some(&cancelled), input), Decision::Keep(Kept::AlreadyCancelled), "{reason}, {input:?}");
+            assert_eq!(on(Some(&cancelled), input.clone()), Decision::Keep(Kept::AlreadyCancelled), "{reason}, {input:?}");
         }
     }
 }
@@ -64,10 +64,10 @@ fn the_reason_of_a_cancelled_order_makes_no_difference() {
 #[test]
 fn an_end_is_final_and_every_input_ends_a_pending_order() {
     for (first, _) in INPUTS {
-        let end = after(Some(Status::Pending), &on(Some(&Status::Pending), first));
+        let end = after(Some(Status::Pending), &on(Some(&Status::Pending), first.clone()));
         assert_ne!(end, Some(Status::Pending), "{first:?}");
         for (second, _) in INPUTS {
-            let decision = on(end.as_ref(), second);
+            let decision = on(end.as_ref(), second.clone());
             assert!(matches!(decision, Decision::Keep(_)), "{first:?} then {second:?}: {decision}");
         }
     }

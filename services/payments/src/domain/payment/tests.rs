@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use events::{Currency, Money};
+use events::{Currency, FailureReason, Money};
 use uuid::Uuid;
 
 use super::{Bill, Charge, Decision, Input, NotPositive, Payment, on};
@@ -10,7 +10,7 @@ use super::{Bill, Charge, Decision, Input, NotPositive, Payment, on};
 fn inputs() -> [(Input, &'static str); 3] {
     [
         (Input::OrderCreated(charge().bill), "`OrderCreated`"),
-        (Input::InventoryFailed, "`InventoryFailed`"),
+        (Input::InventoryFailed(FailureReason::OutOfStock), "`InventoryFailed`"),
         (Input::OrderCancelled, "`OrderCancelled`"),
     ]
 }
@@ -69,10 +69,10 @@ fn any_input_sequence_charges_and_refunds_at_most_once() {
     for funds in [true, false] {
         for length in 1..=6_u32 {
             for code in 0..3_usize.pow(length) {
-                let sequence: Vec<Input> = (0..length).map(|digit| inputs()[code / 3_usize.pow(digit) % 3].0).collect();
+                let sequence: Vec<Input> = (0..length).map(|digit| inputs()[code / 3_usize.pow(digit) % 3].0.clone()).collect();
                 let (mut payment, mut moves) = (None, Vec::new());
                 for input in &sequence {
-                    let (next, moved) = after(payment, &on(payment.as_ref(), *input), funds);
+                    let (next, moved) = after(payment, &on(payment.as_ref(), input.clone()), funds);
                     payment = next;
                     moves.extend((moved != 0).then_some(moved));
                 }
