@@ -18,7 +18,7 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::sync::broadcast::{self, error::RecvError};
 
-use crate::target::{NatsTls, Target, servers};
+use crate::target::{Target, servers};
 
 /// The timeout of a request. It is generous because a service under load, or during a leader election, takes seconds.
 pub const ANSWER_WITHIN: Duration = Duration::from_secs(8);
@@ -144,7 +144,8 @@ impl Broker {
         let report = refusals.clone();
         let api =
             Api::of_servers(&target.nats_url).map_err(|why| Failure::usage(format!("the address of NATS: {why}")))?;
-        let options = secured(options(target.credentials.as_deref())?, &target.tls)?
+        let options = secured(options(target.credentials.as_deref())?, target)
+            .await?
             .name("meshctl")
             // A server advertised without an address would block reconnects. To fail over, list the other servers in the URL.
             .ignore_discovered_servers()
@@ -291,18 +292,14 @@ fn options(path: Option<&Path>) -> anyhow::Result<ConnectOptions> {
     Ok(ConnectOptions::with_auth_callback(move |nonce| std::future::ready(credentials.answer(&nonce))))
 }
 
-fn secured(mut options: ConnectOptions, flags: &NatsTls) -> anyhow::Result<ConnectOptions> {
-    if flags.nats_cert.is_some() != flags.nats_key.is_some() {
+async fn secured(options: ConnectOptions, target: &Target) -> anyhow::Result<ConnectOptions> {
+    if target.tls.nats_cert.is_some() != target.tls.nats_key.is_some() {
         return Err(Failure::usage("--nats-cert and --nats-key go together"));
     }
-    let tls = flags.files();
+    let tls = target.tls.files();
     tls.check().map_err(|error| Failure::usage(error.to_string()))?;
-    if let Some(authorities) = tls.ca.clone() {
-        options = options.add_root_certificates(authorities);
-    }
-    if let Some((certificate, key)) = tls.client.clone() {
-        options = options.add_client_certificate(certificate, key);
-    }
-    // If TLS files are given, a typo in the address must not lead to a plaintext connection.
-    Ok(options.require_tls(tls.is_wanted()))
+    // An address with a secret is refused before anything connects to it.
+    servers(&target.nats_url)?;
+    let is_first = tls.comes_first(&target.nats_url).await.unwrap_or(false);
+    tls.secure(options, is_first).map_err(|error| Failure::usage(format!("{:#}", anyhow::Error::new(error))))
 }

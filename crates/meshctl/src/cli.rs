@@ -14,6 +14,7 @@ use cli_base::output::Format;
 use client::selection::Selection;
 use explore::Explore;
 use futures_util::future::LocalBoxFuture;
+use sandbox::network::{HOLDER_COMMAND, Holder};
 use sidecar::Relay;
 
 use crate::commands::capture::Capture;
@@ -109,6 +110,9 @@ enum Verb {
     /// Subcommands that the Helm charts run in their pods
     #[command(subcommand, hide = true)]
     Pod(pod::Verb),
+    /// Keep the network of a sandbox open
+    #[command(name = HOLDER_COMMAND, hide = true)]
+    Holder(Holder),
     /// Check a running mesh and suggest fixes; exits 1 if a check fails
     Doctor(Doctor),
     /// Print a shell completion script
@@ -202,6 +206,7 @@ impl Cli {
             Verb::Nats(command) => Box::pin(async move { command.run(&selection, format).await }),
             Verb::Secrets(command) => Box::pin(async move { command.run(&selection) }),
             Verb::Pod(command) => Box::pin(async move { command.run(&selection).await }),
+            Verb::Holder(holder) => Box::pin(async move { holder.run() }),
             Verb::Doctor(doctor) => Box::pin(async move { doctor.run(&selection, format).await }),
             Verb::Completions { shell } => Box::pin(async move {
                 clap_complete::generate(shell, &mut Self::command(), "meshctl", &mut std::io::stdout());

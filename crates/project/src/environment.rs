@@ -36,8 +36,17 @@ const NOWHERE: &str = "http://127.0.0.1:0";
 impl Service {
     /// For `dev`: the sizes of its pools, then the environment of this process, then the service's `env`.
     pub fn dev_environment(&self, data: &Path) -> anyhow::Result<Vec<(OsString, OsString)>> {
+        self.dev_environment_in(std::env::vars_os(), data)
+    }
+
+    /// Like [`Service::dev_environment`], with the variables of another process, such as `dev add`.
+    pub fn dev_environment_in(
+        &self,
+        shell: impl Iterator<Item = (OsString, OsString)>,
+        data: &Path,
+    ) -> anyhow::Result<Vec<(OsString, OsString)>> {
         let is_ours = |name: &OsString| SET_FOR_EACH_SERVICE.iter().chain(&OF_MESHCTL).any(|ours| name == ours);
-        let inherited = self.pool_variables().chain(std::env::vars_os().filter(|(name, _)| !is_ours(name)));
+        let inherited = self.pool_variables().chain(shell.filter(|(name, _)| !is_ours(name)));
         inherited.map(Ok).chain(self.env.iter().map(|variable| expanded(variable, data))).collect()
     }
 

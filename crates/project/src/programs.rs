@@ -155,9 +155,13 @@ fn launches(project: &Project, workspace: Option<&Workspace>) -> anyhow::Result<
 /// # Errors
 /// A usage error when it is in neither place.
 pub fn find_deployed(project: &Project, service: &Service) -> anyhow::Result<Launch> {
-    let target = project.root.join(std::env::var_os("CARGO_TARGET_DIR").unwrap_or_else(|| "target".into()));
+    let given = ["CARGO_TARGET_DIR", "CARGO_BUILD_TARGET_DIR"].into_iter().find_map(std::env::var_os);
+    let target = given.unwrap_or_else(|| "target".into());
+    // A member of a workspace is built in the workspace's folder.
+    let workspaces = project.root.ancestors().skip(1).filter(|folder| folder.join("Cargo.toml").is_file());
+    let builds = std::iter::once(&*project.root).chain(workspaces).map(|folder| folder.join(&target).join("release"));
     let path = std::env::var_os("PATH").unwrap_or_default();
-    launch(service, &Vec::from_iter([target.join("release")].into_iter().chain(std::env::split_paths(&path))))
+    launch(service, &Vec::from_iter(builds.chain(std::env::split_paths(&path))))
 }
 
 /// A Cargo binary is taken from the first of `directories` that has it.

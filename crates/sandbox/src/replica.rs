@@ -16,7 +16,9 @@ use testkit::{ChildProcess, Program, wait};
 use tokio::sync::MutexGuard;
 use tokio::time::Instant;
 
+use crate::network::{Network, Passage};
 use crate::ports::Port;
+use crate::supervisor::{self, Start, Stop};
 
 /// An effectively infinite timeout, for waiting until a process exits.
 pub const FOR_EVER: Duration = Duration::from_secs(u32::MAX as u64);
@@ -24,8 +26,6 @@ pub const FOR_EVER: Duration = Duration::from_secs(u32::MAX as u64);
 const READY_WITHIN: Duration = Duration::from_secs(10 * 60);
 /// How often a start that takes long says what it waits for.
 const REPORT_EVERY: Duration = Duration::from_secs(20);
-/// How long a service may take to finish what is in flight; longer than its own default of 20 seconds.
-const DRAIN_WITHIN: Duration = Duration::from_secs(25);
 /// The delay before restarting a service; doubled while it keeps exiting soon after its start.
 const RESTART_PAUSE: Duration = Duration::from_millis(250);
 const RESTART_PAUSE_MAX: Duration = Duration::from_secs(10);
@@ -62,12 +62,16 @@ pub struct Plan {
     pub nats_creds: PathBuf,
     /// The directory of the logs.
     pub logs: PathBuf,
+    /// The network in which its programs run.
+    pub network: Network,
 }
 
 /// A running replica.
 #[derive(Debug)]
 pub struct Replica {
     plan: Plan,
+    /// Lets this machine reach the port, if the replica has a network of its own.
+    _passage: Option<Passage>,
     port: Port,
     process: Mutex<Arc<ChildProcess>>,
     /// Held while a reload replaces the process, whose exit is then no crash.
@@ -135,7 +139,7 @@ impl Plan {
         with: impl FnOnce(Program) -> Program,
     ) -> anyhow::Result<()> {
         let service = &self.launch.service.name;
-        let child = ChildProcess::spawn(with(self.program(&format!("{service}-{what}"), command)))?;
+        let child = ChildProcess::spawn(with(self.program(&format!("{service}-{what}"), command, None)))?;
         let status = child.wait_exit(READY_WITHIN).await?;
         anyhow::ensure!(status.success(), "{service} {what} ended with {status}:\n{}", child.log_tail(SHOWN_LINES));
         Ok(())
@@ -153,7 +157,8 @@ impl Plan {
     /// Starts the replica without waiting for it.
     pub fn begin(self, port: Port) -> anyhow::Result<Replica> {
         let process = Mutex::new(Arc::new(self.spawn(port.address())?));
-        Ok(Replica { plan: self, port, process, replacing: tokio::sync::Mutex::default() })
+        let passage = self.network.let_in(port.address())?;
+        Ok(Replica { plan: self, _passage: passage, port, process, replacing: tokio::sync::Mutex::default() })
     }
 
     fn spawn(&self, address: SocketAddr) -> anyhow::Result<ChildProcess> {
@@ -164,21 +169,28 @@ impl Plan {
         };
         let given = self.env.iter().rfind(|(name, _)| name == DIGEST_VARIABLE).map(|(_, digest)| digest.clone());
         let program = self
-            .program(&format!("{}-{which}", self.launch.service.name), &self.launch.serve)
+            .program(&format!("{}-{which}", self.launch.service.name), &self.launch.serve, Some(address))
             .env(DIGEST_VARIABLE, given.unwrap_or_else(|| self.launch.service.digest(&[]).into()))
             .env("MESH_NATS_URL", &self.nats_url)
-            .env("MESH_NATS_CREDS", &self.nats_creds)
-            .env("MESH_LISTEN", address.to_string());
+            .env("MESH_NATS_CREDS", &self.nats_creds);
         Ok(ChildProcess::spawn(program)?)
     }
 
-    fn program(&self, name: &str, command: &CommandLine) -> Program {
-        let log = self.logs.join(format!("{name}.log"));
-        let program = Program::new(name, &command.program).args(&command.arguments).clear_env().log_to(log);
-        let database = self.database_url.iter().map(|url| ("MESH_DATABASE_URL".into(), url.into()));
-        let env = self.env.iter().cloned().chain(database);
-        env.fold(program.current_dir(&self.launch.directory), |program, (name, value)| program.env(name, value))
+    fn program(&self, name: &str, command: &CommandLine, address: Option<SocketAddr>) -> Program {
+        let start = Start { name, command, directory: &self.launch.directory, env: &self.env, address };
+        let program = self.network.enclose(start.program()).log_to(self.logs.join(format!("{name}.log")));
+        match &self.database_url {
+            Some(url) => program.env("MESH_DATABASE_URL", url),
+            None => program,
+        }
     }
+}
+
+/// Drains these replicas, the sidecars first.
+pub async fn drain(replicas: &[&Replica]) {
+    let processes = Vec::from_iter(replicas.iter().map(|replica| replica.process()));
+    let stops = Vec::from_iter(replicas.iter().zip(&processes).map(|(replica, process)| replica.to_stop(process)));
+    supervisor::drain(&stops).await;
 }
 
 impl Replica {
@@ -270,11 +282,9 @@ impl Replica {
         Arc::ptr_eq(process, &self.process()).then_some(replacing)
     }
 
-    /// Stops the process. It is not restarted automatically until the lock is dropped.
-    pub async fn stop_to_replace(&self) -> MutexGuard<'_, ()> {
-        let replacing = self.replacing.lock().await;
-        self.stop().await;
-        replacing
+    /// Keeps the process from being restarted automatically, until the lock is dropped.
+    pub async fn hold_restarts(&self) -> MutexGuard<'_, ()> {
+        self.replacing.lock().await
     }
 
     /// Replaces an exited process with a new one.
@@ -287,7 +297,11 @@ impl Replica {
 
     /// Lets the process drain, and kills it on timeout.
     pub async fn stop(&self) {
-        self.process().shutdown(DRAIN_WITHIN).await;
+        self.to_stop(&self.process()).run().await;
+    }
+
+    fn to_stop<'a>(&self, process: &'a ChildProcess) -> Stop<'a> {
+        Stop { process, is_sidecar: self.plan.is_relay, drain: supervisor::drain_time(&self.plan.env) }
     }
 
     /// The last lines of the process's log.

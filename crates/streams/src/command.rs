@@ -7,7 +7,7 @@ use clap::builder::NonEmptyStringValueParser;
 use cli_base::outcome::{Failure, Outcome};
 use cli_base::output::Format;
 use client::broker::{Broker, RequestError};
-use client::declarations::{Installed, Submission, store};
+use client::declarations::{Installed, Record, Submission, store};
 use client::target::Target;
 use project::Project;
 use project::contracts::files::ContractFiles;
@@ -75,7 +75,7 @@ pub(crate) struct Owner {
     #[arg(long, global = true)]
     take_over: bool,
     /// Connect as this service's deploy user, as the chart `service` does: the stream must exist, and buckets get as many
-    /// replicas as it has. In a project, this selects the part that the service's installed release owns
+    /// replicas as it has. In a project, this selects the service's part of the declarations
     #[arg(long, global = true, value_name = "SERVICE")]
     for_service: Option<String>,
 }
@@ -101,14 +101,15 @@ impl Streams {
         project: Option<&Project>,
         format: Format,
     ) -> anyhow::Result<Outcome> {
-        let (broker, submission, installed) = self.owner.open(folders, target, project).await?;
-        if self.owner.for_service.is_some() && matches!(self.verb, Verb::Apply(_)) {
+        let is_apply = matches!(self.verb, Verb::Apply(_));
+        let (broker, submission, installed) = self.owner.open(folders, target, project, is_apply).await?;
+        if self.owner.for_service.is_some() && is_apply {
             require_declarations(&broker).await?;
         }
         let take_over = self.owner.take_over;
         // Argo CD reverts by an upgrade, whose check is a `plan` under the release's name.
         let is_hook = self.owner.owner.as_ref().is_some_and(|owner| owner.starts_with("helm/"));
-        let takes_rollback = is_hook || matches!(self.verb, Verb::Apply(_));
+        let takes_rollback = is_hook || is_apply;
         let gate = Gate::Enforced { overrides: &self.overrides, takes_rollback };
         let request = Request { submission: &submission, take_over, gate };
         let report = match self.verb {
@@ -142,6 +143,7 @@ impl Owner {
         folders: &Folders,
         target: &Target,
         project: Option<&Project>,
+        is_apply: bool,
     ) -> anyhow::Result<(Broker, Submission, Installed)> {
         let local = Submission::local(&folders.dir, project)?;
         let contracts = self.contracts.as_deref().map(ContractFiles::named).transpose()?;
@@ -173,8 +175,14 @@ impl Owner {
         }
         if let Some(service) = &self.for_service {
             let release = installed.0.iter().find(|record| record.released_service() == Some(service));
-            if let Some(release) = release.filter(|_| self.owner.is_none() && submission.owner.is_some()) {
-                submission.owner = Some(release.owner.clone());
+            let owner = match release {
+                Some(release) => Some(release.owner.clone()),
+                // A deploy user may not store declarations under its project's name.
+                None if is_apply => Some(Record::owner_without_helm(service)),
+                None => None,
+            };
+            if owner.is_some() && self.owner.is_none() && submission.owner.is_some() {
+                submission.owner = owner;
                 submission.narrow_to(service)?;
             }
             join(&broker, &mut submission.declaration).await?;

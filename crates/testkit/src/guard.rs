@@ -5,6 +5,7 @@
 
 use std::fs::{self, Permissions};
 use std::io::{self, Write};
+use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::PermissionsExt;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
@@ -28,7 +29,8 @@ static GUARD: Mutex<Option<Guard>> = Mutex::new(None);
 struct Guard {
     /// The guard waits for this pipe to close. Only the kernel closes it, when this process ends.
     pipe: ChildStdin,
-    scratch: Scratch,
+    /// Made when they are first asked for, so that a deployed service needs no writable directory.
+    scratch: Option<Scratch>,
 }
 
 /// The directories that are removed when this process ends, however it ends.
@@ -42,7 +44,7 @@ pub(crate) struct Scratch {
 
 /// The scratch directories of this process.
 pub(crate) fn scratch() -> Result<Scratch> {
-    with(|guard| Ok(guard.scratch.clone())).map_err(Error::io("start the guard that removes scratch directories"))
+    with(Guard::scratch).map_err(Error::io("start the guard that removes scratch directories"))
 }
 
 /// Registers `pid` to be ended when this process ends: by `signal`, and shortly after by SIGKILL to its process group.
@@ -54,8 +56,10 @@ pub(crate) fn hold(pid: Pid, signal: Signal) -> Result<()> {
 
 /// Forgets `pid`, which was reaped.
 pub(crate) fn free(pid: Pid) {
-    // A guard that is gone has nothing to forget.
-    let _ = with(|guard| guard.pipe.write_all(format!("free {}\n", pid.as_raw_nonzero()).as_bytes()));
+    if let Some(guard) = GUARD.lock().unwrap_or_else(PoisonError::into_inner).as_mut() {
+        // A guard that is gone has nothing to forget.
+        let _ = guard.pipe.write_all(format!("free {}\n", pid.as_raw_nonzero()).as_bytes());
+    }
 }
 
 fn with<T>(act: impl FnOnce(&mut Guard) -> io::Result<T>) -> io::Result<T> {
@@ -68,13 +72,10 @@ fn with<T>(act: impl FnOnce(&mut Guard) -> io::Result<T>) -> io::Result<T> {
 
 impl Guard {
     fn start() -> io::Result<Guard> {
-        let disk = scratch_in(&temporary())?;
-        let memory = roomy_memory().and_then(|memory| scratch_in(memory).ok());
-        let script = disk.join("guard.sh");
-        fs::write(&script, SCRIPT)?;
+        // In a variable, the script does not fill the list of processes.
         let mut shell = Command::new("sh")
-            .args([&script, &disk])
-            .args(&memory)
+            .args(["-c", r#"eval "$GUARD""#, "guard"])
+            .env("GUARD", SCRIPT)
             .current_dir("/")
             .stdin(Stdio::piped())
             .stdout(Stdio::null())
@@ -82,7 +83,24 @@ impl Guard {
             .process_group(0)
             .spawn()?;
         let pipe = shell.stdin.take().ok_or_else(|| io::Error::other("the guard has no standard input"))?;
-        Ok(Guard { pipe, scratch: Scratch { disk, memory } })
+        Ok(Guard { pipe, scratch: None })
+    }
+
+    fn scratch(&mut self) -> io::Result<Scratch> {
+        if let Some(scratch) = &self.scratch {
+            return Ok(scratch.clone());
+        }
+        let base = temporary();
+        // The guard reads lines, and would remove the directory that the first one names.
+        if base.as_os_str().as_bytes().contains(&b'\n') {
+            return Err(io::Error::other("the path of the temporary directory has a line break"));
+        }
+        let disk = scratch_in(&base)?;
+        let memory = roomy_memory().and_then(|memory| scratch_in(memory).ok());
+        for directory in std::iter::once(&disk).chain(&memory) {
+            self.pipe.write_all(&[b"remove ", directory.as_os_str().as_bytes(), b"\n"].concat())?;
+        }
+        Ok(self.scratch.insert(Scratch { disk, memory }).clone())
     }
 }
 

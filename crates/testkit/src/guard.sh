@@ -1,19 +1,22 @@
 # Outlives the process that started it: when the pipe on its standard input closes, in whatever way that process ended,
-# it ends the children that were still registered and removes the scratch directories given as its arguments.
+# it ends the children that were still registered and removes the scratch directories.
 #
 #   hold PID SIGNAL   a child started; SIGNAL lets it take its own children with it
 #   free PID          that child was reaped
+#   remove PATH       a scratch directory was made
 
 trap '' HUP INT QUIT TERM
 
 children=
-while read -r verb pid signal; do
-    case $verb in
-    hold) children="$children $pid/$signal" ;;
+while IFS= read -r line; do
+    value=${line#* }
+    case ${line%% *} in
+    hold) children="$children ${value% *}/${value#* }" ;;
+    remove) set -- "$@" "$value" ;;
     free)
         kept=
         for child in $children; do
-            [ "${child%/*}" = "$pid" ] || kept="$kept $child"
+            [ "${child%/*}" = "$value" ] || kept="$kept $child"
         done
         children=$kept
         ;;

@@ -23,7 +23,7 @@
 //! | hadolint | 2.12 | | | 2.15.1 |
 //! | Node.js | 20.19 or newer | 24.16.0 | | 24.16.0 |
 //! | Chromium | 123 or newer, or Chrome | | Debian's `chromium-headless-shell` | |
-//! | PgBouncer, promtool, buildah, skopeo, docker-registry | 1.18, 2.42, 1.28, 1.9, 2.8 | | yes | |
+//! | PgBouncer, nginx, promtool, buildah, skopeo, docker-registry | 1.18, 1.22, 2.42, 1.28, 1.9, 2.8 | | yes | |
 //!
 //! conda-forge needs `micromamba`, `mamba` or `conda`. The PyPI wheels are third-party copies, so they come last and are
 //! pinned by hash (nats-server only at 2.14.6 and 2.15.1). The tests of transaction pooling need PgBouncer 1.21; on Debian 12
@@ -113,8 +113,18 @@ const PGBOUNCER: Packaged = Packaged {
     package: "pgbouncer",
     program: "pgbouncer",
     oldest: Version::new(1, 18, 0),
+    version_flag: "--version",
     links: true,
     elsewhere: "that of your distribution, see https://www.pgbouncer.org",
+};
+#[cfg(feature = "tools")]
+const NGINX: Packaged = Packaged {
+    package: "nginx",
+    program: "nginx",
+    oldest: Version::new(1, 22, 0),
+    version_flag: "-v",
+    links: true,
+    elsewhere: "that of your distribution, see https://nginx.org",
 };
 const NATS_SERVER_PINNED: Package<'_> = Package {
     product: "nats-server",
@@ -177,6 +187,15 @@ pub async fn postgres_with_tls() -> Result<PostgresPrograms> {
 /// [`Error::Unavailable`] with the remedy when it cannot be had.
 pub async fn pgbouncer() -> Result<Tool> {
     blocking(|| PGBOUNCER.find()).await
+}
+
+/// Finds or installs the web server and proxy nginx.
+///
+/// # Errors
+/// [`Error::Unavailable`] with the remedy when it cannot be had.
+#[cfg(feature = "tools")]
+pub async fn nginx() -> Result<Tool> {
+    blocking(|| NGINX.find()).await
 }
 
 /// Finds a PgBouncer that supports prepared statements in transaction mode. That of Debian 12 is too old.

@@ -75,6 +75,9 @@ impl ChildProcess {
     /// # Errors
     /// [`Error::Io`] when the program or its log file cannot be opened, or no process can be made.
     pub fn spawn(program: Program) -> Result<ChildProcess> {
+        if program.is_attached {
+            return Self::spawn_attached(program);
+        }
         let (log, log_dir) = match &program.log {
             Some(log) => (log.clone(), None),
             None => {
@@ -86,16 +89,30 @@ impl ChildProcess {
         let output = File::options().create(true).append(true).open(&log).map_err(Error::io(attempt.as_str()))?;
         let log_start = output.metadata().map_err(Error::io(attempt.as_str()))?.len();
         let mut child =
-            command(&program, &output).and_then(|mut command| command.spawn()).map_err(Error::io(attempt.as_str()))?;
+            gated(&program, &output).and_then(|mut command| command.spawn()).map_err(Error::io(attempt.as_str()))?;
         let pid = Pid::from_child(&child);
         let gate = child.stdin.take();
-        let reaper = Reaper::start(pid, child).map_err(Error::io(attempt.as_str()))?;
+        let reaper = Reaper::start(pid, child, program.group_grace).map_err(Error::io(attempt.as_str()))?;
         guard::hold(pid, program.end_signal)?;
         if let Some(mut gate) = gate {
             gate.write_all(b"\n").map_err(Error::io(attempt))?;
         }
         let (name, end_signal) = (program.name, program.end_signal);
         Ok(ChildProcess { name, pid, reaper, end_signal, log, log_start, _log_dir: log_dir })
+    }
+
+    /// It has no gate, because a shell drops the variables whose names it could not assign.
+    fn spawn_attached(program: Program) -> Result<ChildProcess> {
+        let attempt = format!("start {} ({})", program.name, program.path.display());
+        let mut command = Command::new(&program.path);
+        let child = configure(&mut command, &program).stdin(Stdio::null()).spawn();
+        let child = child.map_err(Error::io(attempt.as_str()))?;
+        let pid = Pid::from_child(&child);
+        // Only a container has no shell for the guard, and its processes all end with the first one.
+        let _ = guard::hold(pid, program.end_signal);
+        let reaper = Reaper::start(pid, child, program.group_grace).map_err(Error::io(attempt))?;
+        let Program { name, end_signal, .. } = program;
+        Ok(ChildProcess { name, pid, reaper, end_signal, log: PathBuf::new(), log_start: 0, _log_dir: None })
     }
 
     /// The name given to the program.
@@ -239,14 +256,20 @@ impl Drop for ChildProcess {
     }
 }
 
-fn command(program: &Program, output: &File) -> io::Result<Command> {
+fn gated(program: &Program, output: &File) -> io::Result<Command> {
     let mut path = program.path.clone();
     if path.components().count() > 1 {
         path = std::path::absolute(path)?;
         path.metadata()?;
     }
     let mut command = Command::new("sh");
-    command.args(["-c", GATE, &program.name]).arg(path).args(&program.args);
+    command.args(["-c", GATE, &program.name]).arg(path);
+    configure(&mut command, program).stdin(Stdio::piped()).stdout(output.try_clone()?).stderr(output.try_clone()?);
+    Ok(command)
+}
+
+fn configure<'a>(command: &'a mut Command, program: &Program) -> &'a mut Command {
+    command.args(&program.args);
     if program.clear_env {
         command.env_clear();
         command.envs(ALWAYS_INHERITED.iter().filter_map(|name| Some((name, std::env::var_os(name)?))));
@@ -258,6 +281,5 @@ fn command(program: &Program, output: &File) -> io::Result<Command> {
     if let Some(account) = &program.account {
         command.uid(account.uid).gid(account.gid);
     }
-    command.stdin(Stdio::piped()).stdout(output.try_clone()?).stderr(output.try_clone()?).process_group(0);
-    Ok(command)
+    command.process_group(0)
 }

@@ -1,7 +1,5 @@
 //! Runs a service without Kubernetes: on bare servers as the manual says, and on a NATS that a company already has.
 
-use std::time::Duration;
-
 use rig::http::{self, reserve_port};
 use rig::{PATIENCE, Project, checkout, expect, until, until_printed};
 use serde_json::{Value, json};
@@ -25,7 +23,6 @@ def ask(tx: Tx[Asked], id: str) -> str:
     return id
 @mesh.subscriber()
 def note(tx: Tx, event: Asked) -> None:
-    tx.db.execute("select pg_advisory_xact_lock(1)")
     tx.db.execute("insert into noted values (%s)", [event.id])
 mesh.main()
 "#;
@@ -49,7 +46,7 @@ async fn ask(api: &str, id: &str) {
 }
 
 #[tokio::test]
-async fn the_six_commands_of_the_manual_end_with_a_green_doctor_and_sigterm_drains() {
+async fn the_six_commands_of_the_manual_end_with_a_green_doctor_and_a_team_can_join() {
     let (project, postgres) = trips().await;
     let ports = [(); 3].map(|()| reserve_port());
     let [nats, monitor, api] = [0, 1, 2].map(|index| ports[index].local_addr().unwrap());
@@ -67,7 +64,7 @@ async fn the_six_commands_of_the_manual_end_with_a_green_doctor_and_sigterm_drai
         );
         command.replace("psql ", &format!("{psql:?} {} ", postgres.url("postgres")))
     });
-    let [keys, start_nats, database, streams, run, doctor] = Vec::from_iter(commands).try_into().unwrap();
+    let [keys, start_nats, database, streams, run, doctor, admit, deploy] = Vec::from_iter(commands).try_into().unwrap();
     let shell = |line: &str| {
         let mut shell = project.command("sh");
         shell.args(["-c", line]);
@@ -83,12 +80,14 @@ async fn the_six_commands_of_the_manual_end_with_a_green_doctor_and_sigterm_drai
     let config = "keys/nats-server/nats-server.conf";
     project.replace(config, "\"8G\"", "\"2G\"");
     expect(0, shell(&keys)).await;
-    let _server = lasting(&start_nats, "keys/nats-server");
+    let server = lasting(&start_nats, "keys/nats-server");
     expect(0, shell(&database)).await;
     let is_configured = |config: &Value| config["sync_always"] == true && config["max_storage"] == 2_u64 << 30;
     http::until(&format!("http://{monitor}/varz"), |varz| is_configured(&varz["jetstream"]["config"])).await;
     expect(0, shell(&streams)).await;
-    let service = lasting(&run, "");
+    // A platform without files has the key and the certificate in variables.
+    let in_variables = run.replace("keys/ca.crt", "env:CA").replace("keys/trips.nk", "env:KEY");
+    let service = lasting(&format!(r#"CA="$(cat keys/ca.crt)" KEY="$(cat keys/trips.nk)" {in_variables}"#), "");
     ask(&api.to_string(), "first").await;
     let pool = PgPool::connect(&postgres.url("trips")).await.unwrap();
     until(&pool, "select count(*) from noted", 1).await;
@@ -97,16 +96,9 @@ async fn the_six_commands_of_the_manual_end_with_a_green_doctor_and_sigterm_drai
     let unsigned = http::client().post(format!("http://{api}/mesh/health/program")).send().await.unwrap();
     assert_eq!(unsigned.status(), 401, "a reverse proxy would make every client look like the sidecar");
 
-    // A handler is in flight when the signal comes.
-    let mut holder = pool.begin().await.unwrap();
-    sqlx::query("select pg_advisory_xact_lock(1)").execute(&mut *holder).await.unwrap();
-    ask(&api.to_string(), "second").await;
-    until(&pool, "select count(*) from pg_stat_activity where wait_event = 'advisory'", 1).await;
-    service.term();
-    assert!(service.wait_exit(Duration::from_millis(500)).await.is_err(), "it waits for the handler");
-    holder.rollback().await.unwrap();
-    assert!(service.wait_exit(PATIENCE).await.unwrap().success(), "{}", service.log_tail(20));
-    until(&pool, "select count(*) from noted", 2).await;
+    a_team_deploys_with_its_own_key(&project, &server, &admit, &deploy).await;
+
+    assert!(service.shutdown(PATIENCE).await.success(), "{}", service.log_tail(20));
 
     project.replace("trips.py", "mesh.main()", "mesh.main() if len(__import__('sys').argv) > 1 else exit(0)");
     let failed = lasting(&run, "");
@@ -120,6 +112,32 @@ async fn the_six_commands_of_the_manual_end_with_a_green_doctor_and_sigterm_drai
     let failed = lasting(&run.replace("keys/ca.crt", "missing.crt").replace(" --migrate", ""), "");
     assert_eq!(failed.wait_exit(PATIENCE).await.unwrap().code(), Some(1));
     assert!(failed.log_tail(20).contains("the sidecar of trips has ended"), "{}", failed.log_tail(20));
+}
+
+/// The team's key applies the consumer of its own service, and changes no other. The last two arguments are the manual's commands.
+async fn a_team_deploys_with_its_own_key(project: &Project, server: &ChildProcess, admit: &str, deploy: &str) {
+    let mut team = project.clone();
+    team.root.push("reports");
+    team.write("mesh.toml", "project.name = 'reports'\nservices.reports = { command = ['none'], subscribers = 'it.toml' }");
+    team.write("it.toml", "[subscribers.count]\nevent = 'trips.asked.v1'\nurl = '/count'\n");
+    team.expect(0, "contracts pull ..").await;
+    team.replace("nats/consumers/reports.json", r#""durable_name""#, r#""deliver_policy": "all", "durable_name""#);
+    succeeds(project, &project.root, admit).await;
+    for reloads in 1..=2 {
+        server.hang_up();
+        let reloaded = testkit::wait::until("a reload", PATIENCE, || async {
+            let log = server.log_tail(200);
+            if log.matches("Reloaded server configuration").count() >= reloads { Ok(()) } else { Err(log) }
+        });
+        reloaded.await.unwrap();
+    }
+    for file in ["ca.crt", "reports-deploy.nk"] {
+        team.write(file, &project.read(&format!("keys/{file}")));
+    }
+    assert!(succeeds(&team, &team.root, deploy).await.contains("service/reports"));
+    let mut of_another = team.command("sh");
+    of_another.args(["-c", &format!("{deploy} --project .. --owner travel")]);
+    assert!(expect(1, of_another).await.printed().contains("refused"));
 }
 
 /// The users in the output of `nats permissions`.

@@ -61,9 +61,17 @@ impl Record {
         self.owns.contains(&asset(kind, name))
     }
 
-    /// The service whose release of the chart `service` applied it.
+    /// The service whose release of the chart `service` applied it, or whose deploy user did without Helm.
     pub fn released_service(&self) -> Option<&str> {
-        Some(self.owner.strip_prefix("helm/")?.split_once("/service/")?.1)
+        match self.owner.strip_prefix("helm/") {
+            Some(release) => Some(release.split_once("/service/")?.1),
+            None => self.owner.strip_prefix("service/"),
+        }
+    }
+
+    /// The owner of a service's declarations when its deploy user applies them, and no Helm release does.
+    pub fn owner_without_helm(service: &str) -> String {
+        format!("service/{service}")
     }
 
     /// Continues the history of the record that this one replaces.

@@ -1,18 +1,6 @@
 //! Errors shared by all layers, and error formatting.
 
-/// Formats an error and its causes on one line. Skips a repeated cause: sqlx errors already end in theirs.
-pub(crate) fn describe(error: &dyn std::error::Error) -> String {
-    let mut text = error.to_string();
-    let mut source = error.source();
-    while let Some(cause) = source {
-        let suffix = format!(": {cause}");
-        if !text.ends_with(&suffix) {
-            text.push_str(&suffix);
-        }
-        source = cause.source();
-    }
-    text
-}
+pub(crate) use control::errors::describe;
 
 /// Start-up was refused although the configuration is valid: something external must be fixed first.
 #[derive(Debug, thiserror::Error)]

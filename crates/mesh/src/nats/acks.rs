@@ -84,7 +84,7 @@ impl AckConnection {
     async fn connect(broker: &Broker, server: ServerAddr, durable: &str) -> Result<Self, AckConnectionError> {
         let is_ending = Arc::new(AtomicBool::new(false));
         let seen = Arc::clone(&is_ending);
-        let client = once(broker.options.client(&broker.context)?)
+        let client = once(broker.options.client(&broker.context, broker.is_tls_first())?)
             .name(format!("{}/{}/acks", broker.context.name, broker.context.instance))
             .event_callback(move |event| {
                 record(&seen, &event);

@@ -1,36 +1,27 @@
 //! Reads when the certificates of the connection to NATS expire.
 //!
 //! The NATS client does not expose a server's certificates, and keeps its connection when the server gets new ones. So this
-//! module makes a TLS handshake of its own, and closes the connection without logging in.
+//! module asks for a handshake of its own.
 
 use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
-use std::sync::Arc;
 use std::time::Duration;
 
 use async_nats::ServerAddr;
-use async_nats::rustls::crypto::ring;
-use async_nats::rustls::pki_types::pem::PemObject;
-use async_nats::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
-use async_nats::rustls::{ClientConfig, RootCertStore};
 use der::asn1::{AnyRef, GeneralizedTime, UtcTime};
 use der::{Decode, Reader, SliceReader, Tag, Tagged};
 use futures_util::future::join_all;
 use time::OffsetDateTime;
-use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
-use tokio::net::TcpStream;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};
-use tokio_rustls::TlsConnector;
 
+use super::tls::read_pem;
 use super::{Broker, ROUND_TRIP_TIMEOUT, servers};
 use crate::base::config::NatsTls;
 use crate::base::metrics;
 
 const MEASURE_EVERY: Duration = Duration::from_secs(300);
-/// The longest `INFO` line that is read before the handshake.
-const INFO_BYTES_MAX: u64 = 1 << 20;
 
 /// When the certificates are measured next.
 #[derive(Debug, Default)]
@@ -91,36 +82,9 @@ impl NatsTls {
 
     /// The verified certificates that a server presents.
     async fn chain_of(&self, server: &ServerAddr) -> io::Result<Vec<Certificate>> {
-        let config = self.client_config().map_err(io::Error::other)?;
-        let name = ServerName::try_from(server.host().to_owned()).map_err(io::Error::other)?;
-        let mut socket = TcpStream::connect((server.host(), server.port())).await?;
-        BufReader::new((&mut socket).take(INFO_BYTES_MAX)).read_until(b'\n', &mut Vec::new()).await?;
-        let mut secured = TlsConnector::from(Arc::new(config)).connect(name, socket).await?;
-        let presented = secured.get_ref().1.peer_certificates().unwrap_or_default();
-        let chain = presented.iter().filter_map(|certificate| Certificate::parse(certificate)).collect();
-        // The certificates were read, so a failed shutdown does not matter.
-        let _ = secured.shutdown().await;
-        Ok(chain)
+        let presented = self.handshake(server).await?.certificates?;
+        Ok(presented.iter().filter_map(|certificate| Certificate::parse(certificate)).collect())
     }
-
-    /// Trusts and presents the same certificates as the NATS client.
-    fn client_config(&self) -> anyhow::Result<ClientConfig> {
-        let mut roots = RootCertStore::empty();
-        roots.add_parsable_certificates(match &self.ca {
-            Some(file) => read_pem(file)?,
-            None => rustls_native_certs::load_native_certs().certs,
-        });
-        let builder = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
-            .with_safe_default_protocol_versions()?
-            .with_root_certificates(roots);
-        let Some((certificate, key)) = &self.client else { return Ok(builder.with_no_client_auth()) };
-        Ok(builder.with_client_auth_cert(read_pem(certificate)?, PrivateKeyDer::from_pem_file(key)?)?)
-    }
-}
-
-fn read_pem(file: &Path) -> io::Result<Vec<CertificateDer<'static>>> {
-    let all = CertificateDer::pem_file_iter(file).and_then(Iterator::collect);
-    all.map_err(|error| io::Error::other(format!("{}: {error}", file.display())))
 }
 
 /// The fields of an X.509 certificate that are needed here.

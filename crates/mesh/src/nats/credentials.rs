@@ -8,6 +8,8 @@ use async_nats::{Auth, AuthError, ConnectOptions};
 use nkeys::KeyPair;
 use serde::Deserialize;
 
+use crate::base::secret_file;
+
 /// Why a credentials file cannot be used. The text never holds a part of the file.
 #[derive(Debug, thiserror::Error)]
 pub enum CredentialsError {
@@ -49,13 +51,13 @@ struct Secrets {
 }
 
 impl Credentials {
-    /// Reads a file of any form.
+    /// Reads a file of any form, or with `env:NAME` that variable.
     ///
     /// # Errors
     /// See [`CredentialsError`].
     pub fn read(path: &Path) -> Result<Self, CredentialsError> {
-        let text = crate::base::secret_file::read(path)
-            .map_err(|source| CredentialsError::Read { path: path.to_owned(), source })?;
+        let text = secret_file::read_file_or_variable(path)
+            .map_err(|source| CredentialsError::Read { path: secret_file::shown(path).to_owned(), source })?;
         if let Some((jwt, seed)) = nats_rules::jwt_and_seed(&text) {
             let key = KeyPair::from_seed(seed).map_err(|source| CredentialsError::Seed(path.to_owned(), source))?;
             return Ok(Self(Login::Key { jwt: jwt.map(str::to_owned), key: Box::new(key) }));
@@ -150,6 +152,9 @@ mod tests {
     fn an_error_names_the_file_and_quotes_nothing_of_it() {
         let missing = connect_options(Path::new("/nonexistent/orders.nk")).unwrap_err();
         assert_eq!(missing.to_string(), "read NATS credentials /nonexistent/orders.nk");
+        let misplaced = anyhow::Error::from(connect_options(Path::new(r#"{"token": "hunter2"}"#)).unwrap_err());
+        let misplaced = format!("{misplaced:#}");
+        assert!(misplaced.contains("env:NAME") && !misplaced.contains("hunter2"), "{misplaced}");
         let jwt_alone = "-----BEGIN NATS USER JWT-----\nhunter2\n";
         for text in ["", "hunter2", "SUhunter2", jwt_alone, r#"{"password": "hunter2"}"#, r#"{"token": ["hunter2"]}"#] {
             let error = format!("{:#}", anyhow::Error::from(read(text).unwrap_err()));

@@ -98,6 +98,10 @@ impl BrokerEvents {
         *self.connected.borrow()
     }
 
+    pub(super) fn was_connected(&self) -> bool {
+        self.was_connected.load(Ordering::Acquire)
+    }
+
     /// True once after the server announced its shutdown.
     pub(crate) fn take_lame_duck(&self) -> bool {
         self.lame_duck.swap(false, Ordering::AcqRel)

@@ -12,6 +12,7 @@ mod fit;
 pub(crate) mod method;
 pub(crate) mod replies;
 pub(crate) mod stream;
+mod tls;
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -61,26 +62,25 @@ impl BrokerOptions {
         Self { url: config.nats_url.clone(), credentials: config.nats_creds.clone(), tls: config.nats_tls.clone() }
     }
 
-    /// Returns connect options with the credentials and TLS settings.
-    fn identity(&self) -> Result<ConnectOptions, CredentialsError> {
-        let mut options = match &self.credentials {
+    /// Returns connect options with the credentials and TLS settings. [`NatsTls::comes_first`] finds out `is_tls_first`.
+    fn identity(&self, is_tls_first: bool) -> Result<ConnectOptions, CredentialsError> {
+        let options = match &self.credentials {
             Some(path) => credentials::connect_options(path)?,
             None => ConnectOptions::new(),
         };
-        if let Some(authorities) = &self.tls.ca {
-            options = options.add_root_certificates(authorities.clone());
-        }
-        if let Some((certificate, key)) = &self.tls.client {
-            options = options.add_client_certificate(certificate.clone(), key.clone());
-        }
-        // If TLS files are configured, a typo in the URL must not result in a plaintext connection.
-        Ok(options.require_tls(self.tls.is_wanted()))
+        self.tls.secure(options, is_tls_first)
+    }
+
+    /// Logs in once. Discovered servers are left to the long-lived client.
+    async fn try_login(&self, is_tls_first: bool) -> Result<(), BrokerError> {
+        let tried = self.identity(is_tls_first)?.ignore_discovered_servers().connect(servers(&self.url)?).await;
+        tried.map(drop).map_err(|source| BrokerError::Connect { url: without_secret(&self.url), source })
     }
 
     /// Returns the options that all clients of a process share.
-    fn client(&self, context: &ServiceContext) -> Result<ConnectOptions, CredentialsError> {
+    fn client(&self, context: &ServiceContext, is_tls_first: bool) -> Result<ConnectOptions, CredentialsError> {
         Ok(self
-            .identity()?
+            .identity(is_tls_first)?
             // Replies and pulled messages of one service are never visible to another.
             .custom_inbox_prefix(format!("_INBOX_{}", context.name))
             .ping_interval(Duration::from_secs(5))
@@ -102,6 +102,8 @@ pub(crate) struct Broker {
     replacing: Mutex<()>,
     /// Whether discovered servers are ignored, because one of them advertised an invalid address.
     named_only: AtomicBool,
+    /// Whether the servers expect the TLS handshake before they send anything.
+    is_tls_first: AtomicBool,
     certificates: certificates::Schedule,
 }
 
@@ -130,7 +132,10 @@ impl BrokerError {
     /// Whether no server has answered. Any other error stays until the configuration changes.
     pub(crate) fn is_outage(&self) -> bool {
         use async_nats::ConnectErrorKind::{Dns, Io, TimedOut};
-        matches!(self, Self::Connect { source, .. } if matches!(source.kind(), Dns | Io | TimedOut))
+        let Self::Connect { source, .. } = self else { return false };
+        // The client reports a refused certificate as an error of input and output.
+        let io_error = std::error::Error::source(source).and_then(|cause| cause.downcast_ref());
+        matches!(source.kind(), Dns | Io | TimedOut) && io_error.and_then(tls::error_of).is_none()
     }
 }
 
@@ -142,7 +147,8 @@ impl Broker {
         context: Arc<ServiceContext>,
     ) -> Result<Arc<Self>, BrokerError> {
         let events = Arc::new(BrokerEvents::default());
-        let connection = open(&options, &context, &events, 0, false).await?;
+        let is_tls_first = options.tls.comes_first(&options.url).await.unwrap_or(false);
+        let connection = open(&options, &context, &events, 0, false, is_tls_first).await?;
         let (current, _) = watch::channel(connection);
         let (replacing, named_only) = (Mutex::new(()), AtomicBool::new(false));
         Ok(Arc::new(Self {
@@ -152,6 +158,7 @@ impl Broker {
             current,
             replacing,
             named_only,
+            is_tls_first: AtomicBool::new(is_tls_first),
             certificates: certificates::Schedule::default(),
         }))
     }
@@ -161,13 +168,33 @@ impl Broker {
         options: BrokerOptions,
         context: Arc<ServiceContext>,
     ) -> Result<Arc<Self>, BrokerError> {
-        // Discovered servers are left to the long-lived client.
-        let tried = options.identity()?.ignore_discovered_servers().connect(servers(&options.url)?).await;
-        tried.map_err(|source| BrokerError::Connect { url: without_secret(&options.url), source })?;
+        options.try_login(options.tls.comes_first(&options.url).await.unwrap_or(false)).await?;
         let broker = Self::connect(options, context).await?;
         // If the server has gone down since, the next request reports that.
         let _ = tokio::time::timeout(ACK_TIMEOUT, broker.events.connected()).await;
         Ok(broker)
+    }
+
+    fn is_tls_first(&self) -> bool {
+        self.is_tls_first.load(Ordering::Acquire)
+    }
+
+    /// Looks into why the client is not connected, which it does not tell. Returns the error if a server turns away a process that
+    /// none has admitted yet.
+    pub(crate) async fn refusal(&self) -> Option<BrokerError> {
+        // The servers may have been down at the start, or have changed their setting since.
+        if let Some(is_first) = self.options.tls.comes_first(&self.options.url).await
+            && self.is_tls_first.swap(is_first, Ordering::AcqRel) != is_first
+            && let Err(error) = self.replace(self.connection().generation).await
+        {
+            self.is_tls_first.store(!is_first, Ordering::Release);
+            return Some(error);
+        }
+        if self.events.was_connected() {
+            return None;
+        }
+        let tried = tokio::time::timeout(ACK_TIMEOUT, self.options.try_login(self.is_tls_first())).await;
+        tried.ok()?.err().filter(|error| !error.is_outage())
     }
 
     /// The client in use.
@@ -191,7 +218,7 @@ impl Broker {
         let was_connected = self.events.is_connected();
         self.events.listen_to(generation + 1, false);
         let named_only = self.named_only.load(Ordering::Acquire);
-        match open(&self.options, &self.context, &self.events, generation + 1, named_only).await {
+        match open(&self.options, &self.context, &self.events, generation + 1, named_only, self.is_tls_first()).await {
             Ok(connection) => {
                 self.current.send_replace(connection);
                 // Count only after the swap, so that a task that sees the new count also gets the new client.
@@ -263,6 +290,7 @@ async fn open(
     events: &Arc<BrokerEvents>,
     generation: u64,
     named_only: bool,
+    is_tls_first: bool,
 ) -> Result<Connection, BrokerError> {
     let api = Api::of_servers(&options.url).map_err(|why| BrokerError::Address {
         url: without_secret(&options.url),
@@ -270,7 +298,7 @@ async fn open(
     })?;
     let jitter = Arc::clone(&context.clock);
     let seen = Arc::clone(events);
-    let mut identity = options.client(context)?;
+    let mut identity = options.client(context, is_tls_first)?;
     if named_only {
         identity = identity.ignore_discovered_servers();
     }

@@ -48,8 +48,46 @@ async fn mutual_tls_needs_the_client_certificate_and_the_ca() {
 
     // Connecting fails without a client certificate, and without the server's CA.
     for tls in [NatsTls { ca, client: None }, NatsTls { ca: None, client }] {
-        let stranger = options(&nats, tls).identity().unwrap();
+        let stranger = options(&nats, tls).identity(false).unwrap();
         stranger.connect(nats.url()).await.unwrap_err();
+    }
+}
+
+#[tokio::test]
+async fn a_process_that_starts_while_nats_is_down_is_ready_unless_it_is_refused_and_finds_a_server_with_tls_first() {
+    use crate::base::lifecycle::{Check, Lifecycle};
+
+    let tls_first = NatsOptions::new().mutual_tls().setting("tls/handshake_first", true.into());
+    let nats = Nats::start(tls_first.users([NatsUser::new("orders")])).await.unwrap();
+    let files = nats.tls_files().unwrap();
+    let client = Some((files.certificate.clone(), files.key.clone()));
+    let anonymous = options(&nats, NatsTls { ca: Some(files.authority.clone()), client: client.clone() });
+    let known = BrokerOptions { credentials: Some(nats.creds_file("orders").unwrap().into()), ..anonymous.clone() };
+    let distrustful = BrokerOptions { tls: NatsTls { ca: None, client }, ..known.clone() };
+    nats.kill9().await;
+    let mut processes = Vec::new();
+    for (options, refusal) in [(known, None), (anonymous, Some("authorization")), (distrustful, Some("certificate"))] {
+        let (broker, lifecycle) = (broker(options).await, Lifecycle::new());
+        lifecycle.readiness().holds(Check::Schema);
+        lifecycle.readiness().holds(Check::Database);
+        crate::maintenance::upkeep::check_broker(&broker, &lifecycle).await;
+        assert!(lifecycle.readiness().report().ready);
+        processes.push((broker, lifecycle, refusal));
+    }
+
+    nats.restart().await.unwrap();
+    for (broker, lifecycle, refusal) in &processes {
+        let settled = wait::until("the server's answer", PATIENCE, || async {
+            crate::maintenance::upkeep::check_broker(broker, lifecycle).await;
+            lifecycle.readiness().holds(Check::Database);
+            let report = lifecycle.readiness().report();
+            let is_expected = match refusal {
+                Some(refusal) => !report.ready && format!("{report:?}").contains(refusal),
+                None => broker.is_alive().await,
+            };
+            if is_expected { Ok(()) } else { Err(format!("{report:?}")) }
+        });
+        settled.await.unwrap();
     }
 }
 
@@ -58,9 +96,9 @@ async fn tls_files_forbid_a_plaintext_connection() {
     let (open, closed) = tokio::join!(Nats::start(NatsOptions::new()), Nats::start(NatsOptions::new().mutual_tls()));
     let (open, closed) = (open.unwrap(), closed.unwrap());
     let ca = Some(closed.tls_files().unwrap().authority.clone());
-    let careful = options(&open, NatsTls { ca, client: None }).identity().unwrap();
+    let careful = options(&open, NatsTls { ca, client: None }).identity(false).unwrap();
     careful.connect(open.url()).await.unwrap_err();
-    options(&open, NatsTls::default()).identity().unwrap().connect(open.url()).await.unwrap();
+    options(&open, NatsTls::default()).identity(false).unwrap().connect(open.url()).await.unwrap();
 }
 
 /// This happens when the variable that should hold the host is empty.
@@ -127,7 +165,7 @@ async fn credentials_and_certificates_work_with_crlf_and_are_read_at_each_connec
     let tls = NatsTls { ca: Some(copy("ca", &files.authority)), client };
     let credentials = Some(saved("creds", &operator.admit("orders").unwrap().0));
     let identity = BrokerOptions { credentials, ..options(&nats, tls) };
-    let (first, second) = (identity.identity().unwrap(), identity.identity().unwrap());
+    let (first, second) = (identity.identity(false).unwrap(), identity.identity(false).unwrap());
     first.connect(nats.url()).await.unwrap();
 
     // The files are read when they are needed, and the server is verified by them.

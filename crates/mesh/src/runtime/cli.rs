@@ -65,7 +65,7 @@ impl Describe {
 Each flag is also the environment variable shown with it; a flag wins. Unknown variables with the prefix MESH_ are an error.
 
 Exit codes: 0 done, 1 failed, 2 usage or configuration, 3 the schema or the broker is not in a state to run on.
-The first SIGTERM or SIGINT finishes what is in flight within the drain time, the second ends at once.")]
+SIGTERM or SIGINT finishes what is in flight within the drain time. A SIGINT during the drain ends it at once.")]
 struct CommandLine {
     #[command(subcommand)]
     command: Option<Command>,
@@ -93,7 +93,7 @@ enum Command {
 Each flag is also the environment variable shown with it; a flag wins. Unknown variables with the prefix MESH_ are an error.
 
 Exit codes: 0 done, 1 failed, 2 usage or configuration, 3 the broker is not in a state to run on.
-The first SIGTERM or SIGINT finishes what is in flight within the drain time, the second ends at once.")]
+SIGTERM or SIGINT finishes what is in flight within the drain time. A SIGINT during the drain ends it at once.")]
 struct KvCommandLine {
     #[command(subcommand)]
     command: Option<KvCommand>,

@@ -84,7 +84,7 @@ impl Service {
     /// # Errors
     /// When a migration fails, or the database is another service's.
     pub async fn apply_migrations(&self, pool: &PgPool) -> anyhow::Result<()> {
-        schema::migrate_service(&pool.connect_options(), self.name, &self.migrations).await
+        schema::migrate_service(&*pool.connect_options(), self.name, &self.migrations).await
     }
 
     /// Starts the service as tasks of the current runtime. It binds no port, and installs neither logging nor signal handlers.

@@ -78,9 +78,8 @@ impl Backend for Service {
         // The log says for whom a migration waits.
         crate::base::telemetry::log_to_standard_error();
         let name = format!("{} migrate", self.name);
-        let options = crate::postgres::pooler::accepted(url.connect_options(&name), url.plain_options(&name)).await;
-        let options = options.map_err(crate::postgres::schema::SchemaError::from)?;
-        schema::migrate_service(&options, self.name, &self.migrations).await?;
+        let target = schema::Reached::wait_for(url, &name).await.map_err(schema::SchemaError::from)?;
+        schema::migrate_service(&target, self.name, &self.migrations).await?;
         println!("{}: the schema is up to date", self.name);
         Ok(())
     }

@@ -24,7 +24,7 @@ use cli_base::signals::Signals;
 use client::selection::Selection;
 use client::state_dir::StateDir;
 use client::with::With;
-use futures_util::future::OptionFuture;
+use futures_util::future::{OptionFuture, select_all};
 use project::Project;
 use streams::Folders;
 
@@ -75,7 +75,7 @@ pub(crate) struct Dev {
 enum Verb {
     /// Stop the run, and wait until all its processes have exited
     Stop,
-    /// Start another team's project in the run, with a database for each of its services, and restart nothing
+    /// Start another project in the run, with a database for each of its services, and restart no other
     Add(add::Add),
     /// Publish another team's event in the run, made from its sample and checked against its contract
     Publish(publish::Publish),
@@ -84,6 +84,9 @@ enum Verb {
         /// The service
         service: String,
     },
+    /// Sync these services for a reload; used by a run for the projects that `dev add` has given it
+    #[command(hide = true)]
+    Sync { services: Vec<String> },
 }
 
 impl Dev {
@@ -125,6 +128,10 @@ impl Dev {
                 let project = Project::find(self.project_dir.as_deref())?.ok_or_else(sync::no_project)?;
                 publish.run(&project, &state()?, format).await
             }
+            Some(Verb::Sync { services }) => {
+                let project = Project::find(self.project_dir.as_deref())?.ok_or_else(sync::no_project)?;
+                reload::sync(&project, services, true).await.map(|()| Outcome::Yes)
+            }
             Some(Verb::Add(add)) => add.run(&state()?, format).await,
             Some(Verb::Stop) => detach::stop(&state()?).await,
             None if self.detach => detach::start(&self, &state()?, state_dir.is_some(), format).await,
@@ -145,15 +152,14 @@ impl Dev {
             let _ = std::fs::remove_dir_all(state.logs());
         }
         let options = self.options(data, state.logs());
-        let own = project.alone();
         let start = async {
-            let reloader = Reloader::synced(&own, project.added.clone(), &options).await?;
+            let reloader = Reloader::synced(project.alone(), &options).await?;
             // The sync has built this project's services on a library.
             let mut rest = project.clone();
             rest.services.iter_mut().filter(|it| it.describe.is_some()).for_each(|it| it.build = None);
             anyhow::Ok((reloader, DevMesh::start(&rest, &options).await?))
         };
-        let (mut reloader, mut mesh) = tokio::select! {
+        let (reloader, mut mesh) = tokio::select! {
             started = start => started?,
             () = signals.end() => return Ok(Outcome::Yes),
         };
@@ -166,14 +172,16 @@ impl Dev {
             format.print(&Table::new(record(&mesh), mesh.logs(), &project))?;
         }
         let serve = async {
+            let mut reloaders = vec![reloader];
             loop {
+                let restarted = || lock.publish(&record(&mesh));
+                let watching = reloaders.iter_mut().map(|it| Box::pin(it.watch(&project, &mesh, restarted)));
                 let request = tokio::select! {
                     request = requests.next() => request,
-                    kept = mesh.keep_alive(|| lock.publish(&record(&mesh))) => return kept,
-                    never = reloader.watch(&mesh, || lock.publish(&record(&mesh))) => match never {},
+                    kept = mesh.keep_alive(restarted) => return kept,
+                    (never, ..) = select_all(watching) => match never {},
                 };
-                let added = request.carry_out(&mut project, &mut mesh, &options).await;
-                reloader.added.clone_from(&project.added);
+                let added = request.carry_out(&mut project, &mut mesh, &mut reloaders, &options).await;
                 lock.publish(&record(&mesh))?;
                 request.answer(added);
             }
@@ -188,8 +196,8 @@ impl Dev {
         drop(observer);
         tokio::select! {
             stopped = mesh.stop() => stopped.and(ended).map(|()| Outcome::Yes),
-            // A second signal drops the mesh, which kills its processes.
-            () = signals.end() => Ok(Outcome::No),
+            // Dropping the mesh kills its processes.
+            () = signals.interrupt() => Ok(Outcome::No),
         }
     }
 
@@ -209,7 +217,7 @@ impl Dev {
             declaration: self.folders.clone(),
             build: !self.no_build,
             demo_data: !self.empty,
-            real_calls: None,
+            exploring: None,
         }
     }
 }

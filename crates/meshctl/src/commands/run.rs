@@ -2,12 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::ffi::{OsStr, OsString};
-use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs};
 use std::os::unix::process::ExitStatusExt;
-use std::process::{ExitStatus, Stdio};
+use std::process::ExitStatus;
 use std::time::Duration;
 
-use anyhow::Context;
 use authoring::sync::no_project;
 use clap::Args;
 use cli_base::outcome::{Failure, Outcome};
@@ -17,17 +16,21 @@ use client::selection::Selection;
 use futures_util::future::select_all;
 use project::programs::{self, CommandLine, Launch};
 use replay::builds::DIGEST_VARIABLE;
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::Signal;
 use sandbox::ports::Port;
+use sandbox::replica::FOR_EVER;
+use sandbox::supervisor::{self, LISTEN, Start, Stop};
 use sidecar::subscribers::{FILE_VARIABLE, PROGRAM_VARIABLE};
-use tokio::process::{Child, Command};
+use testkit::ChildProcess;
 
 use super::secrets::signing_secret;
 
-const LISTEN: &str = "MESH_LISTEN";
+/// How long the last message may take. Writing it never ends if nobody reads the output.
+const EXIT_WITHIN: Duration = Duration::from_secs(2);
+/// A manager that signals each process may reach a child first. Its end is no failure if the signal arrives here this soon after.
+const SIGNAL_WITHIN: Duration = Duration::from_millis(500);
 
-/// How long a program may take to end once its sidecar has drained. The runtime limits its own drain.
-const PROGRAM_ENDS_WITHIN: Duration = Duration::from_secs(30);
+type Environment = BTreeMap<OsString, OsString>;
 
 /// The arguments of `run`.
 #[derive(Debug, Clone, Args)]
@@ -43,81 +46,97 @@ pub(crate) struct Run {
     sidecar_listen: Option<SocketAddr>,
 }
 
-/// A child process.
-struct Process {
-    name: String,
-    child: Child,
-    /// `None` for a process that limits its own drain.
-    ends_within: Option<Duration>,
-}
-
 impl Run {
     pub(crate) async fn run(self, selection: &Selection) -> anyhow::Result<Outcome> {
         let project = selection.project()?.ok_or_else(no_project)?;
-        let program = programs::find_deployed(&project, project.service(&self.service)?)?;
+        let ended = self.supervise(&programs::find_deployed(&project, project.service(&self.service)?)?).await;
+        std::thread::spawn(|| {
+            std::thread::sleep(EXIT_WITHIN);
+            std::process::exit(1);
+        });
+        ended
+    }
+
+    async fn supervise(&self, program: &Launch) -> anyhow::Result<Outcome> {
         let (sidecar, mut signals) = (program.relay("serve")?, Signals::new()?);
         let mut env = program.service.deployed_environment();
         env.entry(DIGEST_VARIABLE.into()).or_insert_with(|| program.service.digest(&[]).into());
         if program.service.database && !env.contains_key(OsStr::new("MESH_DATABASE_URL")) {
             return Err(Failure::usage(format!("set MESH_DATABASE_URL to the database of {}", self.service)));
         }
-        let spawn = |name: &str, command: &CommandLine, env: &BTreeMap<OsString, OsString>| {
-            Process::spawn(format!("the {name} of {}", self.service), command, &program, env)
+        let (address, _reserved) = listen_address(&env, program.service.port)?;
+        let drain = supervisor::drain_time(&Vec::from_iter(env.clone()));
+        let spawn = |name: &str, command: &CommandLine, env: &Environment, address| {
+            let (name, env) = (format!("the {name} of {}", self.service), Vec::from_iter(env.clone()));
+            let start = Start { name: &name, command, directory: &program.directory, env: &env, address };
+            ChildProcess::spawn(start.program().attached())
         };
         // The runtime's tables come first, because the program's migrations may refer to them.
-        let migrations = sidecar.iter().chain([&program]).filter_map(|launch| launch.migrate.as_ref());
+        let migrations = sidecar.iter().chain([program]).filter_map(|launch| launch.migrate.as_ref());
         for migration in migrations.filter(|_| self.migrate) {
-            let mut migrating = spawn("migration", migration, &env)?;
+            let process = spawn("migration", migration, &env, Some(address))?;
             tokio::select! {
-                status = migrating.child.wait() => migrating.check(status?.success())?,
-                () = signals.end() => return drain(vec![migrating], &mut signals).await.map(|()| Outcome::No),
+                status = process.wait_exit(FOR_EVER) => check(&process, status?.success())?,
+                () = signals.end() => {
+                    stop(&[Stop { process: &process, is_sidecar: false, drain }], &mut signals).await?;
+                    return Ok(Outcome::No);
+                }
             }
         }
 
-        let (address, _reserved) = listen_address(&env, program.service.port)?;
-        env.insert(LISTEN.into(), address.to_string().into());
-        // The sidecar comes first, so that it stops delivering before the program stops answering.
-        let mut processes = Vec::new();
+        let mut sidecar_process = None;
         if let Some(sidecar) = &sidecar {
-            let sidecar_env = self.introduce(&program, address, &mut env)?;
-            processes.push(spawn("sidecar", &sidecar.serve, &sidecar_env)?);
+            let sidecar_env = introduce(program, address, &mut env)?;
+            let own_address = self.sidecar_listen.unwrap_or((Ipv4Addr::LOCALHOST, 0).into());
+            sidecar_process = Some(spawn("sidecar", &sidecar.serve, &sidecar_env, Some(own_address))?);
         }
-        let ends_within = sidecar.is_some().then_some(PROGRAM_ENDS_WITHIN);
-        processes.push(Process { ends_within, ..spawn("program", &program.serve, &env)? });
-        say(format_args!("{} listens on {address}", self.service));
-        supervise(processes, &mut signals).await
-    }
-
-    /// Gives the program's environment the secret that both sides sign with, and returns the sidecar's environment.
-    fn introduce(
-        &self,
-        program: &Launch,
-        mut address: SocketAddr,
-        env: &mut BTreeMap<OsString, OsString>,
-    ) -> anyhow::Result<BTreeMap<OsString, OsString>> {
-        let mut own = vec![(LISTEN, self.sidecar_listen.unwrap_or((Ipv4Addr::LOCALHOST, 0).into()).to_string().into())];
-        if let Some(file) = &program.service.subscribers {
-            // Behind a reverse proxy on the same machine, every client seems to come from loopback. So requests are always signed.
-            env.entry("MESH_WEBHOOK_SECRET".into()).or_insert(signing_secret()?.into());
-            if address.ip().is_unspecified() {
-                address.set_ip(if address.is_ipv4() { Ipv4Addr::LOCALHOST.into() } else { Ipv6Addr::LOCALHOST.into() });
-            }
-            own.extend([(FILE_VARIABLE, file.into()), (PROGRAM_VARIABLE, format!("http://{address}").into())]);
-        }
-        Ok(env.clone().into_iter().chain(own.into_iter().map(|(name, value)| (name.into(), value))).collect())
+        let process = spawn("program", &program.serve, &env, Some(address))?;
+        let mut processes = vec![Stop { process: &process, is_sidecar: false, drain }];
+        processes.extend(sidecar_process.iter().map(|process| Stop { process, is_sidecar: true, drain }));
+        // An output that nobody reads must not keep the signals waiting.
+        let listens = format!("{} listens on {address}", self.service);
+        std::thread::spawn(move || say(listens));
+        serve(&processes, &mut signals).await.map(|()| Outcome::Yes)
     }
 }
 
-/// The program's address, and the reservation of its port if that was chosen here.
-fn listen_address(env: &BTreeMap<OsString, OsString>, port: Option<u16>) -> anyhow::Result<(SocketAddr, Option<Port>)> {
-    let variable =
-        |name: &str| env.get(OsStr::new(name)).map(|value| value.to_string_lossy()).filter(|it| !it.is_empty());
-    let invalid = |name: &str, expected: &str| Failure::usage(format!("{name}: expected {expected}"));
-    if let Some(address) = variable(LISTEN) {
-        return Ok((address.parse().map_err(|_| invalid(LISTEN, "address:port"))?, None));
+/// Gives the program's environment the secret that both sides sign with, and returns the sidecar's environment.
+fn introduce(program: &Launch, address: SocketAddr, env: &mut Environment) -> anyhow::Result<Environment> {
+    let Some(file) = &program.service.subscribers else { return Ok(env.clone()) };
+    // Behind a reverse proxy on the same machine, every client seems to come from loopback. So requests are always signed.
+    env.entry("MESH_WEBHOOK_SECRET".into()).or_insert(signing_secret()?.into());
+    let mut of_sidecar = env.clone();
+    of_sidecar.insert(FILE_VARIABLE.into(), file.into());
+    of_sidecar.insert(PROGRAM_VARIABLE.into(), program_url(env, address).into());
+    Ok(of_sidecar)
+}
+
+fn variable(env: &Environment, name: &str) -> Option<String> {
+    env.get(OsStr::new(name)).map(|value| value.to_string_lossy().into_owned()).filter(|value| !value.is_empty())
+}
+
+/// Where the sidecar posts. The variable may hold only a path, for a platform that chooses the port.
+fn program_url(env: &Environment, mut address: SocketAddr) -> String {
+    let given = variable(env, PROGRAM_VARIABLE).unwrap_or_default();
+    if !given.is_empty() && !given.starts_with('/') {
+        return given;
     }
-    let of_platform = variable("PORT").map(|port| port.parse().map_err(|_| invalid("PORT", "a number up to 65535")));
-    if let Some(port) = of_platform.transpose()?.or(port) {
+    if address.ip().is_unspecified() {
+        address.set_ip(if address.is_ipv4() { Ipv4Addr::LOCALHOST.into() } else { Ipv6Addr::LOCALHOST.into() });
+    }
+    format!("http://{address}{given}")
+}
+
+/// The program's address, and the reservation of its port if that was chosen here.
+fn listen_address(env: &Environment, port: Option<u16>) -> anyhow::Result<(SocketAddr, Option<Port>)> {
+    if let Some(given) = variable(env, LISTEN) {
+        // A name is resolved here, so that the program and its sidecar agree on one of its addresses.
+        let found = given.to_socket_addrs().ok().and_then(|addresses| addresses.min_by_key(SocketAddr::is_ipv6));
+        let invalid = || Failure::usage(format!("{LISTEN}: expected HOST:PORT, with an IP address or a known name"));
+        return Ok((found.ok_or_else(invalid)?, None));
+    }
+    let of_platform = variable(env, "PORT").map(|port| port.parse()).transpose();
+    if let Some(port) = of_platform.map_err(|_| Failure::usage("PORT: expected a number up to 65535"))?.or(port) {
         return Ok(((Ipv4Addr::UNSPECIFIED, port).into(), None));
     }
     let free = Port::take(None)?;
@@ -125,63 +144,58 @@ fn listen_address(env: &BTreeMap<OsString, OsString>, port: Option<u16>) -> anyh
 }
 
 /// Waits for a signal or for the end of any process, and then drains the rest.
-async fn supervise(mut processes: Vec<Process>, signals: &mut Signals) -> anyhow::Result<Outcome> {
-    // Biased, because a process manager may signal the children too, whose end is then no failure.
-    let ended = tokio::select! {
-        biased;
+async fn serve(processes: &[Stop<'_>], signals: &mut Signals) -> anyhow::Result<()> {
+    let exits = processes.iter().map(|stop| Box::pin(stop.process.wait_exit(FOR_EVER)));
+    let mut failed = tokio::select! {
         () = signals.end() => None,
-        (_, index, _) = select_all(processes.iter_mut().map(|process| Box::pin(process.child.wait()))) => Some(index),
+        (_, index, _) = select_all(exits) => Some(processes[index].process),
     };
-    let failure = ended.map(|index| processes.remove(index).check(false));
-    let drained = drain(processes, signals).await;
-    failure.unwrap_or(drained).map(|()| Outcome::Yes)
+    if failed.is_some_and(has_drained) && tokio::time::timeout(SIGNAL_WITHIN, signals.end()).await.is_ok() {
+        failed = None;
+    }
+    let stopped = stop(processes, signals).await;
+    failed.map_or(stopped, |process| check(process, false))
 }
 
-/// Ends the processes one after the other. Another signal kills those that are left.
-async fn drain(processes: Vec<Process>, signals: &mut Signals) -> anyhow::Result<()> {
-    let mut result = Ok(());
-    for mut process in processes {
-        tokio::select! {
-            ended = process.terminate() => result = result.and(ended),
-            () = signals.end() => anyhow::bail!("{} was killed before it had drained", process.name),
-        }
+/// Drains the processes, and fails if one has not ended well. After Ctrl-C they are dropped, which kills them.
+async fn stop(processes: &[Stop<'_>], signals: &mut Signals) -> anyhow::Result<()> {
+    tokio::select! {
+        () = supervisor::drain(processes) => {}
+        () = signals.interrupt() => anyhow::bail!("the service was killed before it had drained"),
     }
-    result
+    processes.iter().try_for_each(|stop| check(stop.process, has_drained(stop.process)))
 }
 
-impl Process {
-    fn spawn(
-        name: String,
-        command: &CommandLine,
-        of: &Launch,
-        env: &BTreeMap<OsString, OsString>,
-    ) -> anyhow::Result<Self> {
-        let mut child = Command::new(&command.program);
-        child.args(&command.arguments).current_dir(&of.directory).env_clear().envs(env).stdin(Stdio::null());
-        let child = child.kill_on_drop(true).spawn();
-        let child = child.with_context(|| format!("cannot start {name}, {}", command.program.display()))?;
-        Ok(Self { name, child, ends_within: None })
-    }
+/// Unless `is_good`, fails with the exit status of this process, which has ended.
+fn check(process: &ChildProcess, is_good: bool) -> anyhow::Result<()> {
+    anyhow::ensure!(is_good, "{} has ended with {}", process.name(), process.exit_status().unwrap_or_default());
+    Ok(())
+}
 
-    async fn terminate(&mut self) -> anyhow::Result<()> {
-        if let Some(pid) = self.child.id().and_then(|id| Pid::from_raw(id.try_into().ok()?)) {
-            kill_process(pid, Signal::TERM)?;
-        }
-        let ended = tokio::time::timeout(self.ends_within.unwrap_or(Duration::MAX), self.child.wait()).await;
-        let status = ended.with_context(|| format!("{} did not end after SIGTERM, and is killed", self.name))??;
-        self.check(status.success() || is_by_request(status))
-    }
-
-    /// Unless `is_good`, fails with the exit status of this process, which has ended.
-    fn check(&mut self, is_good: bool) -> anyhow::Result<()> {
-        let status = self.child.try_wait()?.map(|status| status.to_string()).unwrap_or_default();
-        anyhow::ensure!(is_good, "{} has ended with {status}", self.name);
-        Ok(())
-    }
+fn has_drained(process: &ChildProcess) -> bool {
+    process.exit_status().is_some_and(|status| status.success() || is_by_request(status))
 }
 
 /// Many servers end by the signal that they got, and a shell reports that as 128 plus its number.
 fn is_by_request(status: ExitStatus) -> bool {
     let signal = status.signal().or_else(|| Some(status.code()? - 128));
     [Signal::TERM, Signal::INT].iter().any(|ours| Some(ours.as_raw()) == signal)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_sidecar_posts_to_the_programs_address_and_path() {
+        for (variables, expected) in [
+            (&[(LISTEN, "localhost:8000")][..], "http://127.0.0.1:8000"),
+            (&[(LISTEN, "[::]:8000")], "http://[::1]:8000"),
+            (&[("PORT", "5000"), (PROGRAM_VARIABLE, "/shop")], "http://127.0.0.1:5000/shop"),
+            (&[("PORT", "5000"), (PROGRAM_VARIABLE, "http://localhost:81/shop")], "http://localhost:81/shop"),
+        ] {
+            let env = variables.iter().map(|(name, value)| (name.into(), value.into())).collect();
+            assert_eq!(program_url(&env, listen_address(&env, None).unwrap().0), expected);
+        }
+    }
 }

@@ -67,12 +67,15 @@ pub(crate) enum Verb {
     /// `contracts pull`, `contracts check`, `graph` and `streams plan`. It sees declarations and the stream's subjects,
     /// which name the types of events but not their keys. It reads no event. With separate accounts, it can change nothing.
     /// Since it sees no heartbeats, its `streams plan` assumes that old replicas run for an hour after a deployment.
+    ///
+    /// Without Kubernetes, also give it SERVICE.nk, which runs a service, and SERVICE-deploy.nk, with which
+    /// `streams apply --for-service SERVICE` can change only that service's consumer, buckets and declarations.
     Admit {
         #[command(flatten)]
         folder: Folder,
-        /// The namespace of the team's services
+        /// The namespace of the team's services; required, unless the folder was created with --host
         #[arg(long, value_name = "NAME", value_parser = name)]
-        namespace: String,
+        namespace: Option<String>,
     },
     /// Replace a user's key, in three steps; wait until the cluster has picked up each step before the next
     Rotate {
@@ -207,7 +210,14 @@ impl Verb {
             }
             Self::Admit { folder, namespace } => {
                 let mut keyring = Keyring::open(folder.keys)?;
-                keyring.admit(users::of_team(&selection.project()?.ok_or_else(no_project)?, &namespace)?)?;
+                let has_host = keyring.place.host.is_some();
+                let namespace = match namespace {
+                    Some(namespace) => namespace,
+                    None if has_host => keyring.place.namespace.clone(),
+                    None => return Err(Failure::usage("name the namespace of the team's services with --namespace")),
+                };
+                let project = selection.project()?.ok_or_else(no_project)?;
+                keyring.admit(users::of_team(&project, &namespace, has_host)?)?;
                 Ok(keyring)
             }
             Self::Rotate { folder, user, step } => {

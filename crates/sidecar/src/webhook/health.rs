@@ -121,6 +121,11 @@ impl HealthCheck for OfLibrary {
                     let reason = String::from_utf8_lossy(&reason).replace(char::is_control, " ");
                     Condition::Unable(if reason.trim().is_empty() { "it answers 503".to_owned() } else { reason })
                 }
+                status @ (StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN) => Condition::Unable(format!(
+                    "it answers the sidecar with {status}: give both the same MESH_WEBHOOK_SECRET, let the paths below /mesh/ \
+                     pass the application's login, and check that no other program listens on {}",
+                    address(&self.url)
+                )),
                 _ => Condition::Answers,
             }
         })
@@ -160,6 +165,22 @@ mod tests {
         assert_eq!((&mut asking).now_or_never(), None);
         drop(connection);
         assert_eq!(asking.await, Condition::Answers);
+    }
+
+    #[tokio::test]
+    async fn a_library_that_refuses_the_signature_cannot_work() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = format!("http://{}", listener.local_addr().unwrap()).parse().unwrap();
+        let (client, version) = (direct().build().unwrap(), Mutex::new(LibraryVersion::NoAnswer));
+        let check = OfLibrary { client, url, signer: None, body: String::new(), version, pool: Mutex::default() };
+        let refusing = async {
+            let (mut connection, _) = listener.accept().await.unwrap();
+            connection.read_u8().await.unwrap();
+            connection.write_all(b"HTTP/1.1 401 Unauthorized\r\ncontent-length: 0\r\n\r\n").await.unwrap();
+            connection
+        };
+        let (condition, _connection) = tokio::join!(check.ask(), refusing);
+        assert!(matches!(&condition, Condition::Unable(why) if why.contains("401")), "{condition:?}");
     }
 
     #[cfg(target_os = "linux")]

@@ -61,6 +61,7 @@ const PROMTOOL: Packaged = Packaged {
     package: "prometheus",
     program: "promtool",
     oldest: Version::new(2, 42, 0),
+    version_flag: "--version",
     links: false,
     elsewhere: "one of https://prometheus.io/download/",
 };
@@ -68,6 +69,7 @@ const BUILDAH: Packaged = Packaged {
     package: "buildah",
     program: "buildah",
     oldest: Version::new(1, 28, 0),
+    version_flag: "--version",
     links: true,
     elsewhere: "that of your distribution, see https://buildah.io",
 };
@@ -75,6 +77,7 @@ const SKOPEO: Packaged = Packaged {
     package: "skopeo",
     program: "skopeo",
     oldest: Version::new(1, 9, 0),
+    version_flag: "--version",
     links: true,
     elsewhere: "that of your distribution",
 };
@@ -82,6 +85,7 @@ const IMAGE_REGISTRY: Packaged = Packaged {
     package: "docker-registry",
     program: "docker-registry",
     oldest: Version::new(2, 8, 0),
+    version_flag: "--version",
     links: false,
     elsewhere: "that of your distribution",
 };

@@ -15,6 +15,8 @@ pub(super) struct Packaged {
     pub(super) program: &'static str,
     /// The oldest version that the tests were run with. It is a minimum, because distributions ship different versions for years.
     pub(super) oldest: Version,
+    /// The argument with which it prints its version.
+    pub(super) version_flag: &'static str,
     /// Whether it needs libraries that a machine may not have.
     pub(super) links: bool,
     /// Another source of the program, for error messages.
@@ -88,7 +90,10 @@ impl Packaged {
 
     /// Whether a program is new enough.
     fn check(&self, tool: &Tool) -> Result<()> {
-        let (version, oldest) = (Version::of_command(tool.command())?, self.oldest);
+        let mut ask = tool.command();
+        ask.arg(self.version_flag);
+        let version = Version::printed_by(ask)?;
+        let oldest = self.oldest;
         if version >= oldest {
             return Ok(());
         }
@@ -150,6 +155,7 @@ mod tests {
             package: "prometheus",
             program: "promtool",
             oldest,
+            version_flag: "--version",
             links: false,
             elsewhere: "a newer one",
         };

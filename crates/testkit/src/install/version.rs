@@ -30,14 +30,7 @@ impl Version {
     /// # Errors
     /// [`Error::Io`] when it does not run, [`Error::Unusable`] when its answer holds no version.
     pub(crate) fn of(program: &Path) -> Result<Version> {
-        Version::of_command(Command::new(program))
-    }
-
-    /// Like [`of`](Version::of), for a program that needs more than its path to run.
-    ///
-    /// # Errors
-    /// Those of [`of`](Version::of).
-    pub(crate) fn of_command(mut command: Command) -> Result<Version> {
+        let mut command = Command::new(program);
         command.arg("--version");
         Version::printed_by(command)
     }
@@ -50,9 +43,11 @@ impl Version {
         let words = std::iter::once(command.get_program()).chain(command.get_args());
         let asked = words.map(OsStr::to_string_lossy).collect::<Vec<_>>().join(" ");
         let output = command.output().map_err(Error::io(format!("run {asked}")))?;
-        let answer = String::from_utf8_lossy(&output.stdout);
+        // nginx answers `nginx/1.22.1`, on standard error.
+        let is_quiet = output.status.success() && output.stdout.is_empty();
+        let answer = String::from_utf8_lossy(if is_quiet { &output.stderr } else { &output.stdout });
         answer
-            .split_whitespace()
+            .split(|letter: char| letter.is_whitespace() || is_quiet && letter == '/')
             .find_map(|word| word.parse().ok())
             .ok_or_else(|| Error::Unusable(format!("{asked} answers {:?}, which names no version", answer.trim())))
     }

@@ -2,6 +2,7 @@
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use rustix::process::Signal;
 
@@ -19,6 +20,8 @@ pub struct Program {
     pub(super) log: Option<PathBuf>,
     pub(super) account: Option<Account>,
     pub(super) end_signal: Signal,
+    pub(super) group_grace: Option<Duration>,
+    pub(super) is_attached: bool,
 }
 
 impl Program {
@@ -34,6 +37,8 @@ impl Program {
             log: None,
             account: None,
             end_signal: Signal::KILL,
+            group_grace: None,
+            is_attached: false,
         }
     }
 
@@ -73,8 +78,22 @@ impl Program {
         self
     }
 
+    /// When the program has ended, the rest of its process group gets SIGTERM and this much time, instead of SIGKILL at once. A
+    /// start script, for example, ends at SIGTERM without passing it on to its server.
+    pub fn drain_group(mut self, grace: Duration) -> Program {
+        self.group_grace = Some(grace);
+        self
+    }
+
+    /// Gives the program the output of this process, and no log. It then starts without a shell and without a temporary directory,
+    /// which a container may lack.
+    pub fn attached(mut self) -> Program {
+        self.is_attached = true;
+        self
+    }
+
     /// Starts the program through a wrapper that execs it, such as `nsenter`.
-    pub(crate) fn started_by(mut self, starter: &str, arguments: Vec<String>) -> Program {
+    pub fn started_by(mut self, starter: &str, arguments: Vec<String>) -> Program {
         let program = std::mem::replace(&mut self.path, starter.into());
         // The wrapper may change directory, so make the path absolute. A bare name is looked up in the `PATH`.
         let named = program.components().count() == 1;

@@ -2,15 +2,18 @@
 
 use std::process::{Child, ExitStatus};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, WaitId, WaitIdOptions};
 use tokio::sync::watch;
 
+use super::tree;
 use crate::guard;
 
 /// How long the reaper pauses before it asks again about a stopped child.
 const STOPPED_PAUSE: Duration = Duration::from_millis(10);
+/// How often the reaper looks for the rest of a group that drains.
+const GROUP_PAUSE: Duration = Duration::from_millis(50);
 
 /// Waits for one child on a thread, and publishes its exit status.
 #[derive(Debug)]
@@ -23,7 +26,7 @@ pub(super) struct Reaper {
 }
 
 impl Reaper {
-    pub(super) fn start(pid: Pid, child: Child) -> std::io::Result<Arc<Reaper>> {
+    pub(super) fn start(pid: Pid, child: Child, group_grace: Option<Duration>) -> std::io::Result<Arc<Reaper>> {
         let reaper = Arc::new(Reaper {
             pid,
             status: Mutex::new(None),
@@ -31,19 +34,23 @@ impl Reaper {
             announced: watch::Sender::new(None),
         });
         let thread = Arc::clone(&reaper);
-        std::thread::Builder::new().name(format!("reaper-{pid}")).spawn(move || thread.run(child))?;
+        std::thread::Builder::new().name(format!("reaper-{pid}")).spawn(move || thread.run(child, group_grace))?;
         Ok(reaper)
     }
 
-    fn run(&self, mut child: Child) {
+    fn run(&self, mut child: Child, group_grace: Option<Duration>) {
         // Wait without reaping, then reap under the lock: until then the pid still belongs to the child.
-        loop {
+        let is_killed = loop {
             match rustix::process::waitid(WaitId::Pid(self.pid), WaitIdOptions::EXITED | WaitIdOptions::NOWAIT) {
                 Err(rustix::io::Errno::INTR) => {}
                 // macOS also reports a child that has only stopped, and goes on reporting it.
                 Ok(Some(status)) if status.stopped() || status.continued() => std::thread::park_timeout(STOPPED_PAUSE),
-                _ => break,
+                Ok(Some(status)) => break status.terminating_signal() == Some(Signal::KILL.as_raw()),
+                _ => break true,
             }
+        };
+        if let Some(grace) = group_grace.filter(|_| !is_killed) {
+            self.drain_group(grace);
         }
         let mut status = self.lock();
         let _ = rustix::process::kill_process_group(self.pid, Signal::KILL);
@@ -54,6 +61,14 @@ impl Reaper {
         self.reaped.notify_all();
     }
 
+    fn drain_group(&self, grace: Duration) {
+        let _ = rustix::process::kill_process_group(self.pid, Signal::TERM);
+        let begun = Instant::now();
+        while tree::has_members(self.pid) && begun.elapsed() < grace {
+            std::thread::park_timeout(GROUP_PAUSE);
+        }
+    }
+
     fn lock(&self) -> MutexGuard<'_, Option<ExitStatus>> {
         self.status.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -62,11 +77,16 @@ impl Reaper {
         *self.lock()
     }
 
-    /// Sends `signal` unless the child has ended.
+    /// Sends `signal` unless the child has ended. SIGKILL also reaches its group, which may still drain.
     pub(super) fn signal(&self, signal: Signal) {
-        if self.lock().is_none() {
-            // The child is ours and exists, if only as a zombie, so this cannot fail.
-            let _ = rustix::process::kill_process(self.pid, signal);
+        let status = self.lock();
+        if status.is_some() {
+            return;
+        }
+        // The child is ours and exists, if only as a zombie, so this cannot fail.
+        let _ = rustix::process::kill_process(self.pid, signal);
+        if signal == Signal::KILL {
+            let _ = rustix::process::kill_process_group(self.pid, signal);
         }
     }
 

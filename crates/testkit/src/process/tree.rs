@@ -24,6 +24,19 @@ pub fn is_alive(pid: u32) -> bool {
         .is_some_and(|status| !matches!(status, ProcessStatus::Zombie | ProcessStatus::Dead))
 }
 
+/// Whether a process group has a member that is not a zombie.
+pub(super) fn has_members(group: Pid) -> bool {
+    // On Linux, a process of the kernel or from outside a container has the group 0, for which `getpgid` of rustix panics.
+    let is_member = |pid: u32| match std::fs::read_to_string(format!("/proc/{pid}/stat")) {
+        Ok(stat) => {
+            let after_name = stat.rsplit(')').next().unwrap_or_default();
+            after_name.split_whitespace().nth(2).and_then(|it| it.parse().ok()).and_then(Pid::from_raw) == Some(group)
+        }
+        Err(_) => Pid::from_raw(pid.cast_signed()).is_some_and(|pid| rustix::process::getpgid(Some(pid)) == Ok(group)),
+    };
+    snapshot(ProcessesToUpdate::All).processes().keys().any(|pid| is_member(pid.as_u32()) && is_alive(pid.as_u32()))
+}
+
 /// Kills a server together with the processes that it has made, and returns when all of them are gone.
 pub(crate) async fn kill_with_children(server: &ChildProcess) {
     // A stopped server neither forks nor reaps, so its children's pids cannot be reused.

@@ -45,6 +45,22 @@ async fn answer(dev: &Dev) -> String {
     http::client().get(dev.url("clock", "")).send().await.unwrap().text().await.unwrap()
 }
 
+async fn an_added_project_has_the_variables_of_its_shell_and_reloads(dev: &Dev) {
+    let mut team = dev.project.clone().env("WORD", "one");
+    team.root.set_file_name("team");
+    team.write("mesh.toml", &PROJECT.replace("clock", "watch"));
+    team.write("watch.py", &PROGRAM.replace("clock", "watch").replace("\"first\"", "os.environ['WORD']"));
+    let answer = async || http::client().get(dev.url("watch", "")).send().await.unwrap().text().await.unwrap();
+    team.expect(0, "sync").await;
+    team.expect(0, "dev add .").await;
+    assert_eq!(answer().await, "one");
+    team.replace("watch.py", "['WORD']", "['WORD'] + ' more'");
+    dev.until_logged("reloaded watch", 1).await;
+    assert_eq!(answer().await, "one more");
+    team.env("WORD", "two").expect(0, "dev add .").await;
+    assert_eq!(answer().await, "two more");
+}
+
 #[tokio::test]
 async fn dev_reloads_changed_code_and_outlives_broken_code() {
     let dev = Dev::start(&clock(), "dev --without observer").await;
@@ -60,6 +76,7 @@ async fn dev_reloads_changed_code_and_outlives_broken_code() {
     assert_eq!((&*answer(&dev).await, &*dev.read("migrated.txt")), ("second", "second"));
     assert_ne!(dev.processes("clock")[1].pid, sidecar, "it reports the digest of the new code");
     assert!(!dev.log().contains("starting it again"), "a reload is no crash");
+    an_added_project_has_the_variables_of_its_shell_and_reloads(&dev).await;
 
     dev.replace("clock.py", "host, port =", "sys.exit('no port')\nhost, port =");
     dev.until_logged("no port", 2).await;

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use super::database_url::of_the_process;
 use super::{DatabaseUrl, without_secret};
+use crate::base::secret_file;
 
 /// The errors so far. Each parser returns a usable value, so that validation continues.
 pub(super) struct Findings(pub(super) Vec<ConfigError>);
@@ -32,15 +33,14 @@ impl Findings {
         None
     }
 
-    /// Checks that a file can be read.
+    /// Checks that a file, or the variable that stands for it, can be read.
     pub(super) fn file(&mut self, variable: &str, value: Option<&str>) -> Option<PathBuf> {
-        let given = given(value)?;
-        if let Err(error) = crate::base::secret_file::read(given) {
-            // If the file's content was given instead of its path, the key must not reach the log.
-            let is_content = given.contains("-----") || nkeys::KeyPair::from_seed(given.trim()).is_ok();
-            self.add(variable, (!is_content).then_some(given), format!("the file cannot be read: {error}"));
+        let path = PathBuf::from(given(value)?);
+        if let Err(error) = secret_file::read_file_or_variable(&path) {
+            let shown = value.filter(|_| !secret_file::is_content(&path));
+            self.add(variable, shown, format!("the file cannot be read: {error}"));
         }
-        Some(PathBuf::from(given))
+        Some(path)
     }
 
     pub(super) fn parsed<T: FromStr>(&mut self, variable: &str, value: Option<&str>, expected: &str, default: T) -> T {

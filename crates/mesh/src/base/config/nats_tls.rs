@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use super::findings::{Findings, given};
+use crate::base::secret_file;
 
 /// The flags and variables for TLS with NATS, unchecked.
 #[derive(Clone, Default, clap::Args)]
@@ -21,6 +22,8 @@ pub struct NatsTlsArguments {
 }
 
 /// The TLS files for NATS. They are read at every connect, so that rotated files take effect.
+///
+/// A path of the form `env:NAME` stands for that variable. With any such path, all are read only at the start.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct NatsTls {
     /// The CA certificates for verifying servers, instead of the system's.
@@ -41,12 +44,16 @@ impl NatsTls {
     /// # Errors
     /// When a file is unreadable, or is not plain UTF-8. The error names it.
     pub fn check(&self) -> std::io::Result<()> {
-        let client = self.client.iter().flat_map(|(certificate, key)| [certificate, key]);
-        for path in self.ca.iter().chain(client) {
-            crate::base::secret_file::read(path)
-                .map_err(|error| std::io::Error::other(format!("cannot read {}: {error}", path.display())))?;
+        for path in self.paths() {
+            let shown = secret_file::shown(path).display();
+            secret_file::read_file_or_variable(path)
+                .map_err(|error| std::io::Error::other(format!("cannot read {shown}: {error}")))?;
         }
         Ok(())
+    }
+
+    pub(crate) fn paths(&self) -> impl Iterator<Item = &PathBuf> {
+        self.ca.iter().chain(self.client.iter().flat_map(|(certificate, key)| [certificate, key]))
     }
 }
 

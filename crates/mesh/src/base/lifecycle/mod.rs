@@ -1,7 +1,7 @@
 //! The process lifecycle: running tasks, shutdown and readiness.
 //!
 //! The first signal starts a *soft* shutdown: readiness goes off, nothing new is claimed, fetched or accepted, and in-flight
-//! work finishes. The second signal, or the end of the drain time, is *hard*: the process exits at once. Both are safe, since
+//! work finishes. A SIGINT after that, or the end of the drain time, is *hard*: the process exits at once. Both are safe, since
 //! nothing is acknowledged before it is committed; a soft shutdown only wastes less work.
 
 mod readiness;
@@ -117,7 +117,8 @@ impl Lifecycle {
         self.hard.cancel();
     }
 
-    /// Listens to SIGTERM and SIGINT: the first stops, the second kills.
+    /// Listens to SIGTERM and SIGINT: the first stops, and a later SIGINT kills. Process managers repeat SIGTERM, so that
+    /// changes nothing.
     ///
     /// # Errors
     /// When a signal cannot be listened to.
@@ -128,10 +129,10 @@ impl Lifecycle {
         // Not tracked: it ends with the process, and a drain must not wait for it.
         Ok(tokio::spawn(async move {
             let name = next_signal(&mut terminate, &mut interrupt).await;
-            tracing::info!(signal = name, "stopping: draining in-flight work; a second signal exits at once");
+            tracing::info!(signal = name, "stopping: draining in-flight work; SIGINT exits at once");
             lifecycle.stop();
-            let name = next_signal(&mut terminate, &mut interrupt).await;
-            tracing::warn!(signal = name, "exiting without waiting for in-flight work");
+            interrupt.recv().await;
+            tracing::warn!(signal = "SIGINT", "exiting without waiting for in-flight work");
             lifecycle.kill();
         }))
     }

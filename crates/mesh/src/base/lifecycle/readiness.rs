@@ -69,6 +69,8 @@ pub(crate) struct Readiness(Arc<Mutex<State>>);
 #[derive(Debug)]
 struct State {
     draining: bool,
+    /// No NATS server can be reached, as opposed to one that refuses this process.
+    is_broker_down: bool,
     /// Why the database, which lacks some of the service's work, cannot be used yet.
     recovery: Option<String>,
     /// The events that the service may have missed. It stays ready, since only its deliveries wait.
@@ -86,7 +88,7 @@ impl Default for State {
     fn default() -> Self {
         let applies = |check| !matches!(check, Check::Buckets | Check::Program);
         let checks = Check::ALL.map(|check| CheckState { applies: applies(check), ..CheckState::default() });
-        Self { draining: false, recovery: None, gap: None, program_needs_restart: false, versions: None, checks }
+        Self { draining: false, is_broker_down: false, recovery: None, gap: None, program_needs_restart: false, versions: None, checks }
     }
 }
 
@@ -104,7 +106,11 @@ struct CheckState {
 impl Readiness {
     /// Records that the check passes.
     pub(crate) fn holds(&self, check: Check) {
-        let check_state = &mut self.lock().checks[check as usize];
+        let mut state = self.lock();
+        if check == Check::Broker {
+            state.is_broker_down = false;
+        }
+        let check_state = &mut state.checks[check as usize];
         check_state.passed_at = Some(Instant::now());
         metrics::check(check.name(), true);
         if check_state.failing.take().is_some() {
@@ -137,6 +143,19 @@ impl Readiness {
                 check_state.failing = Some((Instant::now(), reason));
             }
         }
+    }
+
+    /// Records that no NATS server can be reached. A process with a database is then ready even if it has never seen one, because
+    /// its requests need only the outbox.
+    pub(crate) fn broker_is_down(&self) {
+        self.fails(Check::Broker, "NATS does not answer");
+        self.lock().is_broker_down = true;
+    }
+
+    /// Records that NATS turns this process away. Unless it was admitted before, it is not ready, so that a rollout stops.
+    pub(crate) fn broker_refuses(&self, reason: String) {
+        self.fails(Check::Broker, reason);
+        self.lock().is_broker_down = false;
     }
 
     /// Marks the process unready, regardless of the checks.
@@ -187,10 +206,12 @@ impl Readiness {
         let draining = state.draining.then(|| "the process is stopping".to_owned());
         let mut ready = draining.is_none();
         let mut checks = vec![CheckReport { name: "lifecycle".to_owned(), ok: ready, detail: draining }];
+        let does_without_broker = state.is_broker_down && state.checks[Check::Database as usize].applies;
         let applying = |(_, check_state): &(Check, &CheckState)| check_state.applies;
         for (check, check_state) in Check::ALL.into_iter().zip(&state.checks).filter(applying) {
             let failure = check_state.failure(check, now);
-            ready &= failure.as_ref().is_none_or(|failure| failure.within_grace);
+            let is_excused = does_without_broker && matches!(check, Check::Broker | Check::Consumer);
+            ready &= is_excused || failure.as_ref().is_none_or(|failure| failure.within_grace);
             checks.push(CheckReport {
                 name: check.name().to_owned(),
                 ok: failure.is_none(),

@@ -48,12 +48,16 @@ async fn a_kill_ends_the_drain_at_once() {
 }
 
 #[tokio::test]
-async fn the_first_signal_stops_and_the_second_kills() {
+async fn sigterm_stops_however_often_it_comes_and_a_later_sigint_kills() {
     let lifecycle = Lifecycle::new();
     lifecycle.listen_for_signals().unwrap();
     let this = rustix::process::getpid();
     rustix::process::kill_process(this, rustix::process::Signal::TERM).unwrap();
     lifecycle.soft().cancelled().await;
+    let mut repeated = signal(SignalKind::terminate()).unwrap();
+    rustix::process::kill_process(this, rustix::process::Signal::TERM).unwrap();
+    repeated.recv().await;
+    tokio::task::yield_now().await;
     assert!(!lifecycle.hard().is_cancelled());
     assert!(!lifecycle.readiness().report().ready);
     rustix::process::kill_process(this, rustix::process::Signal::INT).unwrap();
@@ -89,10 +93,18 @@ async fn readiness_needs_every_check_and_says_which_fails() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_broker_outage_after_the_first_connect_leaves_the_process_ready() {
+async fn a_broker_outage_leaves_a_process_with_a_database_ready() {
     let never_seen = Readiness::default();
-    never_seen.fails(Check::Broker, "refused");
-    assert!(!never_seen.report().ready);
+    never_seen.holds(Check::Schema);
+    never_seen.holds(Check::Database);
+    never_seen.broker_is_down();
+    assert_eq!(failing(&never_seen), ("broker consumer".to_owned(), true));
+    never_seen.holds(Check::Broker);
+    assert_eq!(failing(&never_seen), ("consumer".to_owned(), false));
+    let without_database = Readiness::default();
+    without_database.without_database();
+    without_database.broker_is_down();
+    assert!(!without_database.report().ready);
 
     let readiness = all_hold();
     readiness.fails(Check::Broker, "no answer");

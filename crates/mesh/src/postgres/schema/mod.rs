@@ -6,6 +6,7 @@
 
 pub(crate) mod declared;
 mod owner;
+mod target;
 mod waits;
 
 use std::collections::BTreeMap;
@@ -13,10 +14,11 @@ use std::sync::LazyLock;
 use std::time::Duration;
 
 use sqlx::migrate::{Migrate, MigrateError, Migration, Migrator};
-use sqlx::postgres::PgConnectOptions;
 use sqlx::{AssertSqlSafe, Connection, PgConnection, SqlSafeStr};
 
 pub(crate) use owner::{Tables, owner};
+pub(crate) use target::Reached;
+use target::Target;
 
 /// The runtime's own tables.
 pub(crate) static MESH: LazyLock<Migrator> = LazyLock::new(|| {
@@ -63,23 +65,23 @@ pub enum SchemaError {
 /// # Errors
 /// [`SchemaError`], or a refusal, before which none of the service's tables was touched.
 pub(crate) async fn migrate_service(
-    options: &PgConnectOptions,
+    target: &impl Target,
     service: &'static str,
     migrator: &Migrator,
 ) -> anyhow::Result<()> {
     let tables = Tables::of(service, migrator);
-    let mut connection = PgConnection::connect_with(options).await.map_err(SchemaError::from)?;
+    let mut connection = PgConnection::connect_with(&target.options()).await.map_err(SchemaError::from)?;
     tables.check(&mut connection).await?;
     if !pending(&mut connection, migrator).await?.is_empty() {
         tables.check_target(&mut connection).await?;
         // Under a role named `mesh`, the runtime's schema is first on the path once it exists.
-        migrate(options, &Migrator::DEFAULT).await?;
+        migrate(target, &Migrator::DEFAULT).await?;
         tables.check(&mut connection).await?;
     }
     connection.close().await?;
-    migrate(options, migrator).await?;
+    migrate(target, migrator).await?;
     // Use a new connection: migrations may outlast the timeout of an idle one.
-    let mut connection = PgConnection::connect_with(options).await?;
+    let mut connection = PgConnection::connect_with(&target.options()).await?;
     tables.claim(&mut connection).await?;
     tables.check(&mut connection).await?;
     declared::make_way(&mut connection, migrator).await?;
@@ -93,14 +95,14 @@ pub(crate) async fn migrate_service(
 ///
 /// # Errors
 /// [`SchemaError`]. Migrations that were applied before the failing one stay applied.
-pub(crate) async fn migrate(options: &PgConnectOptions, service: &Migrator) -> Result<(), SchemaError> {
-    let mut connection = PgConnection::connect_with(options).await?;
+pub(crate) async fn migrate(target: &impl Target, service: &Migrator) -> Result<(), SchemaError> {
+    let mut connection = PgConnection::connect_with(&target.options()).await?;
     if pending(&mut connection, &MESH).await?.is_empty() && pending(&mut connection, service).await?.is_empty() {
         return Ok(connection.close().await?);
     }
     // The library's own lock belongs to a session, and a pooler in transaction mode hands that session to others. So
     // the lock is one of a transaction, held open on a connection that does nothing else.
-    let mut holder = PgConnection::connect_with(options).await?;
+    let mut holder = PgConnection::connect_with(&target.options()).await?;
     if !try_lock(&mut holder).await? {
         tracing::info!("another process is migrating this database; waiting until it has finished");
         while !try_lock(&mut holder).await? {
@@ -108,7 +110,7 @@ pub(crate) async fn migrate(options: &PgConnectOptions, service: &Migrator) -> R
         }
     }
     let pid = sqlx::query_scalar!(r#"select pg_backend_pid() as "pid!""#).fetch_one(&mut connection).await?;
-    waits::reported(options, pid, Box::pin(apply_all(&mut connection, service))).await?;
+    waits::reported(target, pid, Box::pin(apply_all(&mut connection, service))).await?;
     connection.close().await?;
     sqlx::raw_sql("commit").execute(&mut holder).await?;
     holder.close().await?;
@@ -286,7 +288,7 @@ async fn exists(connection: &mut PgConnection, table: &str) -> sqlx::Result<bool
 /// A database for one test, with the runtime's tables.
 #[cfg(test)]
 pub(crate) async fn migrated() -> testkit::TestDatabase {
-    let migrate = |url: String| async move { migrate(&url.parse()?, &Migrator::DEFAULT).await };
+    let migrate = |url: String| async move { migrate(&url.parse::<sqlx::postgres::PgConnectOptions>()?, &Migrator::DEFAULT).await };
     testkit::database("mesh", migrate).await.unwrap()
 }
 

@@ -4,6 +4,7 @@ use std::str::FromStr;
 
 use futures_util::future::try_join_all;
 use sqlx::migrate::MigrationType;
+use sqlx::postgres::PgConnectOptions;
 use sqlx::{AssertSqlSafe, SqlSafeStr};
 use testkit::TestDatabase;
 

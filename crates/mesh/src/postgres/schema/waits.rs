@@ -3,16 +3,17 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
-use sqlx::postgres::PgConnectOptions;
 use sqlx::{Connection, PgConnection};
+
+use super::Target;
 
 /// The interval between checks, and the time before the first.
 const EVERY: Duration = Duration::from_secs(1);
 
 /// Runs `work`, whose statements are on the backend `pid`, and logs each transaction for which that backend waits.
-pub(super) async fn reported<T>(options: &PgConnectOptions, pid: i32, work: impl Future<Output = T>) -> T {
+pub(super) async fn reported<T>(target: &impl Target, pid: i32, work: impl Future<Output = T>) -> T {
     let reporting = async {
-        let Err(error) = report(options, pid).await;
+        let Err(error) = report(target, pid).await;
         tracing::warn!(%error, "the migration takes long, and the database does not say whether it waits");
         std::future::pending().await
     };
@@ -24,9 +25,9 @@ pub(super) async fn reported<T>(options: &PgConnectOptions, pid: i32, work: impl
 
 /// It needs a connection of its own. A statement in the transaction of the migration lock would make a concurrent index wait
 /// for that transaction.
-async fn report(options: &PgConnectOptions, pid: i32) -> sqlx::Result<Infallible> {
+async fn report(target: &impl Target, pid: i32) -> sqlx::Result<Infallible> {
     tokio::time::sleep(EVERY).await;
-    let mut connection = PgConnection::connect_with(options).await?;
+    let mut connection = PgConnection::connect_with(&target.options()).await?;
     let mut reported = Vec::new();
     loop {
         for Blocker { pid, role, application } in blockers(&mut connection, pid).await? {

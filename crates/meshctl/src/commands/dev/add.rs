@@ -1,8 +1,9 @@
-//! `dev add`: starts another team's project in a run that is already going.
+//! `dev add`: starts another project in a run that is already going, which then reloads it.
 //!
 //! Only the run's supervisor can create databases and NATS users, so the command asks it, through a file in the state directory.
 //! The command builds the project first, so that its user sees the compiler's output.
 
+use std::ffi::OsString;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -17,6 +18,7 @@ use project::{Project, programs};
 use serde::{Deserialize, Serialize};
 
 use super::mesh::{DevMesh, Options};
+use super::reload::Reloader;
 use super::table::Table;
 
 /// The folder of the requests and their answers, in the state directory. It exists while a supervisor takes requests.
@@ -33,6 +35,15 @@ pub(super) struct Add {
     /// Use the services' existing binaries instead of building them
     #[arg(long)]
     no_build: bool,
+}
+
+/// The variables of a `dev add`. Its project needs them, for example to find the virtual environment that is active there.
+pub(super) type Shell = Vec<(OsString, OsString)>;
+
+#[derive(Serialize, Deserialize)]
+struct Addition {
+    root: PathBuf,
+    shell: Shell,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -58,7 +69,7 @@ impl Add {
             programs::build_added(&project).await?;
         }
         let request = folder.join(format!("{}.{REQUEST}", cli_base::clock::draw_id()));
-        write_whole(&request, &project.root)?;
+        write_whole(&request, &Addition { root: project.root.clone(), shell: std::env::vars_os().collect() })?;
         let answer = request.with_extension(ANSWER);
         while !answer.exists() {
             state.running()?.ok_or_else(no_run)?;
@@ -111,18 +122,35 @@ impl Drop for Requests {
 }
 
 impl Request {
-    /// Starts the requested project in `mesh`, and then adds it to `project`. A project that the run has already is left alone.
-    pub(super) async fn carry_out(
+    /// Starts the requested project in `mesh`, adds it to `project`, and gives it a reloader. A project that was added before is
+    /// started anew, because its build or its variables may have changed.
+    pub(super) async fn carry_out<'a>(
         &self,
         project: &mut Project,
         mesh: &mut DevMesh,
-        options: &Options,
+        reloaders: &mut Vec<Reloader<'a>>,
+        options: &'a Options,
     ) -> anyhow::Result<()> {
-        let whole = project.clone().with(&[json::read_json(&self.0)?])?;
-        if let Some(other) = whole.added.get(project.added.len()) {
-            mesh.add(&whole, other, options).await?;
-            *project = whole;
+        let Addition { root, shell } = json::read_json(&self.0)?;
+        if root == project.root {
+            return Err(Failure::usage("this is the run's own project: to start it anew, restart `meshctl dev`"));
         }
+        let mut rest = project.clone();
+        let earlier = rest.added.iter().position(|other| other.root == root).map(|index| rest.added.remove(index));
+        if let Some(earlier) = &earlier {
+            rest.services.retain(|service| earlier.service(&service.name).is_err());
+        }
+        let whole = rest.with(std::slice::from_ref(&root))?;
+        let other = whole.added.last().context("the project was not added")?.clone();
+        let mut reloader = Reloader::of_added(other.clone(), shell.clone(), options);
+        // An edit may have come so shortly before that no reload has synced it.
+        if let Some(before) = reloaders.iter().find(|it| it.root() == root) {
+            reloader.sync_changes_since(before).await?;
+        }
+        mesh.add(&whole, &other, &shell, options).await?;
+        reloaders.retain(|it| it.root() != root);
+        reloaders.push(reloader);
+        *project = whole;
         Ok(())
     }
 

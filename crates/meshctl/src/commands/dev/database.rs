@@ -7,6 +7,7 @@ use cli_base::outcome::{Failure, Outcome};
 use cli_base::output::Format;
 use cli_base::signals::Signals;
 use project::{Project, programs};
+use sandbox::network::Network;
 use sandbox::replica::Plan;
 use sandbox::users::create_database;
 use serde_json::json;
@@ -47,6 +48,7 @@ async fn start(project: &Project, files: &Path) -> anyhow::Result<(Postgres, Str
         nats_url: String::new(),
         nats_creds: PathBuf::new(),
         logs: files.to_owned(),
+        network: Network::default(),
     };
     plan.migrate().await?;
     Ok((postgres, url))

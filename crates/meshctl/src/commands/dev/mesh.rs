@@ -1,6 +1,6 @@
 //! Runs a complete mesh as child processes: NATS, PostgreSQL and the services.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -9,16 +9,19 @@ use cli_base::output::say;
 use client::broker::Broker;
 use client::declarations::Submission;
 use client::target::{DevRecord, NatsRecord, ObserverRecord, Target};
-use futures_util::future::{join_all, try_join_all};
+use explore::DemoSandbox;
+use futures_util::future::try_join_all;
 use project::permissions::{self, OBSERVER, OPERATOR};
 use project::programs::{self, Launch};
 use project::{Project, accounts};
+use sandbox::network::{Network, Passage};
 use sandbox::ports::Port;
-use sandbox::replica::{FOR_EVER, Plan, Replica, probes};
+use sandbox::replica::{FOR_EVER, Plan, Replica, drain, probes};
 use sandbox::users::{create_database, nats_users, postgres_name};
 use streams::Folders;
 use testkit::{ChildProcess, Nats, NatsOptions, Postgres};
 
+use super::add::Shell;
 use super::home::Home;
 use crate::commands::shop::demo_data;
 
@@ -37,8 +40,8 @@ pub(crate) struct Options {
     pub(crate) build: bool,
     /// Whether to create the shop's demo customers and products.
     pub(crate) demo_data: bool,
-    /// For `explore`, the only outside calls that are made, as `<service>/<subscriber>`.
-    pub(crate) real_calls: Option<BTreeSet<String>>,
+    /// Set for the demo requests of `explore`.
+    pub(crate) exploring: Option<DemoSandbox>,
 }
 
 /// A running mesh. Its processes end when it is dropped or this process ends, even by a crash.
@@ -50,6 +53,8 @@ pub(crate) struct DevMesh {
     postgres: Postgres,
     home: Home,
     operator_creds: PathBuf,
+    /// Let the services reach the servers, if they have a network of their own.
+    passages: Vec<Passage>,
 }
 
 /// Suspended processes, which resume when this is dropped.
@@ -76,23 +81,41 @@ impl DevMesh {
         let nats_options = with_users(nats_options, project, &submission);
         let (nats, postgres) = tokio::try_join!(Nats::start(nats_options), Postgres::start(postgres_options))?;
         let operator_creds = nats.creds_file(OPERATOR)?.to_owned();
-        let mut mesh = Self { replicas: Vec::new(), nats, postgres, home, operator_creds };
+        let mut mesh = Self { replicas: Vec::new(), nats, postgres, home, operator_creds, passages: Vec::new() };
+        if let Some(DemoSandbox { network, .. }) = &options.exploring {
+            mesh.passages.extend(network.let_out(mesh.nats.address())?);
+            mesh.passages.extend(network.let_out(mesh.postgres.address())?);
+        }
         mesh.declare(&submission).await?;
-        mesh.start_services(launches, options).await?;
+        mesh.start_services(launches, None, options).await?;
         if options.demo_data && project.demo.is_shop() {
             demo_data::fill_running(mesh.target()).await.context("cannot fill in the demo data")?;
+        }
+        for load in options.exploring.iter().flat_map(|sandbox| &sandbox.loads) {
+            let role = postgres_name(&load.service);
+            load.run(&mesh.postgres, &mesh.postgres.url_for(&role, &role)).await?;
         }
         Ok(mesh)
     }
 
-    /// Starts the services of `other`, which are built already, and leaves the running ones alone. `whole` is the run's
-    /// project with `other` added to it.
-    pub(super) async fn add(&mut self, whole: &Project, other: &Project, options: &Options) -> anyhow::Result<()> {
+    /// Starts the services of `other`, which are built already, with the variables of `shell`. `whole` is the run's project with
+    /// `other` added to it. Only the processes of an earlier addition of `other` are stopped.
+    pub(super) async fn add(
+        &mut self,
+        whole: &Project,
+        other: &Project,
+        shell: &Shell,
+        options: &Options,
+    ) -> anyhow::Result<()> {
         let submission = Submission::of_run(whole, &options.declaration.dir)?;
         let launches = programs::find(other).await?;
         self.nats.replace_users(&with_users(NatsOptions::new(), whole, &submission)).await?;
         self.declare(&submission).await?;
-        self.start_services(launches, options).await
+        let is_replaced =
+            |replica: &Replica| other.service(replica.service()).is_ok() || whole.service(replica.service()).is_err();
+        drain(&Vec::from_iter(self.replicas.iter().filter(|replica| is_replaced(replica)))).await;
+        self.replicas.retain(|replica| !is_replaced(replica));
+        self.start_services(launches, Some(shell), options).await
     }
 
     pub(super) async fn declare(&self, submission: &Submission) -> anyhow::Result<()> {
@@ -105,10 +128,10 @@ impl DevMesh {
         Ok(())
     }
 
-    async fn start_services(&mut self, launches: Vec<Launch>, options: &Options) -> anyhow::Result<()> {
+    async fn start_services(&mut self, launches: Vec<Launch>, shell: Option<&Shell>, options: &Options) -> anyhow::Result<()> {
         let names: Vec<&str> = launches.iter().map(|launch| launch.service.name.as_str()).collect();
         say(format_args!("starting {}", names.join(", ")));
-        let plans = try_join_all(launches.into_iter().map(|launch| self.prepare(launch, options))).await?;
+        let plans = try_join_all(launches.into_iter().map(|launch| self.prepare(launch, shell, options))).await?;
         let http = probes()?;
         let mut starts = Vec::new();
         for plan in plans {
@@ -131,12 +154,15 @@ impl DevMesh {
     }
 
     /// Creates and migrates the service's database, if it has one.
-    async fn prepare(&self, launch: Launch, options: &Options) -> anyhow::Result<Plan> {
+    async fn prepare(&self, launch: Launch, shell: Option<&Shell>, options: &Options) -> anyhow::Result<Plan> {
         let name = launch.service.name.clone();
-        let env = match &options.real_calls {
-            Some(real_calls) => launch.service.exploring_environment(self.home.files(), real_calls)?,
-            None => launch.service.dev_environment(self.home.files())?,
+        let env = match (&options.exploring, shell) {
+            (Some(sandbox), _) => launch.service.exploring_environment(self.home.files(), &sandbox.real_calls)?,
+            (None, Some(shell)) => launch.service.dev_environment_in(shell.iter().cloned(), self.home.files())?,
+            (None, None) => launch.service.dev_environment(self.home.files())?,
         };
+        let network = options.exploring.as_ref().map_or_else(Network::default, |sandbox| sandbox.network_of(&name));
+        network.let_out_to_mocks(&launch.service)?;
         let mut plan = Plan {
             env,
             launch,
@@ -146,6 +172,7 @@ impl DevMesh {
             nats_url: self.nats.url(),
             nats_creds: self.nats.creds_file(&name)?.to_owned(),
             logs: self.home.logs().to_owned(),
+            network,
         };
         if plan.launch.service.database {
             plan.database_url = Some(create_database(&self.postgres, &name).await?);
@@ -241,7 +268,7 @@ impl DevMesh {
     /// # Errors
     /// When a server with persistent data does not stop and has to be killed.
     pub(crate) async fn stop(self) -> anyhow::Result<()> {
-        join_all(self.replicas.iter().map(Replica::stop)).await;
+        drain(&Vec::from_iter(&self.replicas)).await;
         if self.home.keeps_data() {
             // Servers with temporary data need no graceful shutdown.
             self.nats.term().await?;

@@ -5,7 +5,8 @@
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
 use std::time::Duration;
 
 use anyhow::Context;
@@ -14,9 +15,11 @@ use cli_base::output::say;
 use client::declarations::Submission;
 use futures_util::future::{join_all, try_join_all};
 use project::{FILE, Project, Service};
-use sandbox::replica::{Replica, probes};
+use sandbox::replica::{Replica, drain, probes};
+use tokio::process::Command;
 
 use super::absent;
+use super::add::Shell;
 use super::mesh::{DevMesh, Options};
 use super::sources::{Sources, hash_of_file};
 
@@ -46,9 +49,9 @@ struct Files {
 
 pub(super) struct Reloader<'a> {
     /// The project as the run began, without the services that it leaves out.
-    project: &'a Project,
-    /// The other teams' projects in the run, which are neither watched nor synced.
-    pub(super) added: Vec<Project>,
+    project: Project,
+    /// The variables of the `dev add` that has brought the project. `None` for the run's own.
+    shell: Option<Shell>,
     options: &'a Options,
     sources: Sources,
     running: Versions,
@@ -58,45 +61,77 @@ pub(super) struct Reloader<'a> {
 }
 
 impl<'a> Reloader<'a> {
-    /// Syncs the services before their first start, because their code may have changed since the last run.
-    pub(super) async fn synced(
-        project: &'a Project,
-        added: Vec<Project>,
-        options: &'a Options,
-    ) -> anyhow::Result<Self> {
+    fn new(project: Project, shell: Option<Shell>, options: &'a Options) -> Self {
         let mut sources = Sources::default();
         let of_run = options.data.iter().chain([&options.logs]).filter_map(|path| path.canonicalize().ok());
         sources.excluded.extend(project.library_services().filter_map(|service| service.types.clone()).chain(of_run));
         // A package inside another is watched on its own.
         sources.excluded.extend(project.services.iter().map(|service| service.directory.clone()));
-        let (tried, project_file) =
-            (Files { versions: Versions::new(), lock: 0 }, hash_of_file(&project.root.join(FILE)));
-        let mut reloader = Self { project, added, options, sources, running: Versions::new(), tried, project_file };
+        let tried = Files { versions: Versions::new(), lock: 0 };
+        let project_file = hash_of_file(&project.root.join(FILE));
+        let mut reloader = Self { project, shell, options, sources, running: Versions::new(), tried, project_file };
         reloader.tried = reloader.files();
-        if !reloader.changed().is_empty() {
-            reloader.sync().await?;
-        }
-        reloader.running = reloader.tried.versions.clone();
+        reloader
+    }
+
+    /// Syncs the services before their first start, because their code may have changed since the last run.
+    pub(super) async fn synced(project: Project, options: &'a Options) -> anyhow::Result<Self> {
+        let mut reloader = Self::new(project, None, options);
+        reloader.catch_up().await?;
         Ok(reloader)
     }
 
-    /// Reloads after each change, and calls `restarted` when there are new processes.
-    pub(super) async fn watch(&mut self, mesh: &DevMesh, restarted: impl Fn() -> anyhow::Result<()>) -> Infallible {
-        absent::retire(&mesh.target(), self.project).await;
+    /// The project may be another team's, so it is synced only once somebody edits it.
+    pub(super) fn of_added(project: Project, shell: Shell, options: &'a Options) -> Self {
+        let mut reloader = Self::new(project, Some(shell), options);
+        reloader.running = reloader.tried.versions.clone();
+        reloader
+    }
+
+    /// Syncs the services whose files are not those that `before` has started.
+    pub(super) async fn sync_changes_since(&mut self, before: &Self) -> anyhow::Result<()> {
+        self.running = before.running.clone();
+        self.catch_up().await
+    }
+
+    /// Syncs what has changed, for processes that the caller is about to start.
+    async fn catch_up(&mut self) -> anyhow::Result<()> {
+        if !self.changed().is_empty() {
+            self.sync().await?;
+        }
+        self.running = self.tried.versions.clone();
+        Ok(())
+    }
+
+    pub(super) fn root(&self) -> &Path {
+        &self.project.root
+    }
+
+    /// Reloads after each change, and calls `restarted` when there are new processes. `whole` has every project of the run.
+    pub(super) async fn watch(
+        &mut self,
+        whole: &Project,
+        mesh: &DevMesh,
+        restarted: impl Fn() -> anyhow::Result<()>,
+    ) -> Infallible {
+        absent::retire(&mesh.target(), &self.project).await;
         if self.running.is_empty() {
             return std::future::pending().await;
         }
+        // A `dev add` may have interrupted a reload.
+        self.tried.versions = self.running.clone();
         let mut previous = self.tried.clone();
         loop {
             tokio::time::sleep(POLL_INTERVAL).await;
             let project_file = hash_of_file(&self.project.root.join(FILE));
             if std::mem::replace(&mut self.project_file, project_file) != project_file {
-                say(format_args!("{FILE} has changed: restart `meshctl dev` to apply that"));
+                let remedy = if self.shell.is_some() { "repeat `meshctl dev add`" } else { "restart `meshctl dev`" };
+                say(format_args!("{FILE} has changed: {remedy} to apply that"));
             }
             let files = self.files();
             if files == previous && files != self.tried {
                 self.tried = files.clone();
-                if let Err(error) = self.reload(mesh, &restarted).await {
+                if let Err(error) = self.reload(whole, mesh, &restarted).await {
                     say(format_args!("error: {error:#}\nwaiting for the next change"));
                 }
             }
@@ -122,13 +157,11 @@ impl<'a> Reloader<'a> {
         self.tried.versions.iter().filter(differs).map(|(name, _)| name.clone()).collect()
     }
 
-    /// Syncs the changed services. Returns the whole project, as `mesh.toml` has it now.
-    async fn sync(&mut self) -> anyhow::Result<Project> {
-        let (project, changed) = (Project::load(&self.project.root)?, self.changed());
-        let asked: Vec<&Service> = project.library_services().filter(|it| changed.contains(&it.name)).collect();
-        let report = SyncFiles::of_libraries(&project, asked, self.options.build).await?;
-        if report.changed() > 0 {
-            say(format_args!("synced {} generated file(s)", report.changed()));
+    /// Syncs the changed services, as `mesh.toml` has them now.
+    async fn sync(&mut self) -> anyhow::Result<()> {
+        match &self.shell {
+            Some(shell) => sync_in(shell, self.root(), &self.changed()).await?,
+            None => sync(&Project::load(self.root())?, &self.changed(), self.options.build).await?,
         }
         // The generated files belong to this attempt. A source that was saved meanwhile is left for the next.
         let mut files = self.files();
@@ -136,16 +169,17 @@ impl<'a> Reloader<'a> {
             version.sources = tried.sources;
         }
         self.tried = files;
-        Ok(project)
+        Ok(())
     }
 
-    async fn reload(&mut self, mesh: &DevMesh, restarted: impl Fn() -> anyhow::Result<()>) -> anyhow::Result<()> {
+    async fn reload(&mut self, whole: &Project, mesh: &DevMesh, restarted: impl Fn() -> anyhow::Result<()>) -> anyhow::Result<()> {
         if self.changed().is_empty() {
             return Ok(());
         }
         let kept = || "nothing was reloaded";
-        let mut project = self.sync().await.with_context(kept)?;
-        project.added = self.added.clone();
+        self.sync().await.with_context(kept)?;
+        let mut project = Project::load(&whole.root).with_context(kept)?;
+        project.added = whole.added.clone();
         let changed = self.changed();
         if changed.is_empty() {
             return Ok(());
@@ -167,17 +201,34 @@ impl<'a> Reloader<'a> {
         let ready = tokio::time::timeout(READY_WITHIN, try_join_all(replicas.iter().map(|it| it.ready(&http)))).await;
         ready.with_context(|| format!("{} did not get ready", changed.join(", ")))??;
         say(format_args!("reloaded {}", changed.join(", ")));
-        absent::retire(&mesh.target(), self.project).await;
+        absent::retire(&mesh.target(), &self.project).await;
         Ok(())
     }
 }
 
-/// Stops the sidecars first, so that their requests in flight are answered.
-async fn replace(replicas: &[&Replica]) -> anyhow::Result<()> {
-    let mut stopped = Vec::new();
-    for is_sidecar in [true, false] {
-        let of_kind = replicas.iter().filter(|replica| replica.plan().is_relay == is_sidecar);
-        stopped.extend(join_all(of_kind.map(|replica| replica.stop_to_replace())).await);
+pub(super) async fn sync(project: &Project, services: &[String], build: bool) -> anyhow::Result<()> {
+    let asked: Vec<&Service> = project.library_services().filter(|it| services.contains(&it.name)).collect();
+    let report = SyncFiles::of_libraries(project, asked, build).await?;
+    if report.changed() > 0 {
+        say(format_args!("synced {} generated file(s)", report.changed()));
     }
+    Ok(())
+}
+
+/// Runs [`sync`] in a process of its own, whose builds and programs inherit the variables of `shell`.
+async fn sync_in(shell: &Shell, root: &Path, services: &[String]) -> anyhow::Result<()> {
+    let mut command = Command::new(std::env::current_exe().context("cannot find this program's own file")?);
+    command.args(["dev", "sync"]).args(services).arg("--project").arg(root);
+    command.env_clear().envs(shell.clone()).stdin(Stdio::null()).kill_on_drop(true);
+    let output = command.output().await.context("cannot start the sync")?;
+    let printed = String::from_utf8_lossy(&output.stderr);
+    anyhow::ensure!(output.status.success(), "{}", printed.trim_end());
+    printed.lines().for_each(say);
+    Ok(())
+}
+
+async fn replace(replicas: &[&Replica]) -> anyhow::Result<()> {
+    let _held = join_all(replicas.iter().map(|replica| replica.hold_restarts())).await;
+    drain(replicas).await;
     replicas.iter().try_for_each(|replica| replica.restart())
 }

@@ -1,7 +1,7 @@
 //! Derives the NATS users that a project adds to a mesh.
 
 use cli_base::outcome::Failure;
-use client::declarations::store;
+use client::declarations::{Record, store};
 use client::heartbeat;
 use contracts::catalogue::ServiceEntry;
 use project::Project;
@@ -30,11 +30,11 @@ pub(super) fn of_platform(project: &Project, namespace: &str) -> anyhow::Result<
     if users.iter().all(|user| user.name != observer.name) {
         users.push(observer);
     }
-    Ok(with_deploy_users(users, project, &declaration, namespace))
+    Ok(with_deploy_users(users, project, &declaration, namespace, false))
 }
 
 /// The users of a team's services, and its read-only user. Their permissions are derived here: the team's `users.json` could grant anything.
-pub(super) fn of_team(project: &Project, namespace: &str) -> anyhow::Result<Vec<Admitted>> {
+pub(super) fn of_team(project: &Project, namespace: &str, without_helm: bool) -> anyhow::Result<Vec<Admitted>> {
     let (declaration, catalogue) = (project.declaration()?, project.catalogue()?);
     let entry = |name: &String| {
         let found = catalogue.services.iter().find(|entry| entry.service == *name).cloned();
@@ -48,11 +48,16 @@ pub(super) fn of_team(project: &Project, namespace: &str) -> anyhow::Result<Vec<
     let mut users = permissions::users(&entries, declaration.stream_name(), &buckets).users;
     users.retain(|user| user.name != OPERATOR);
     users.push(read_only_user(project, &declaration));
-    Ok(with_deploy_users(users, project, &declaration, namespace))
+    Ok(with_deploy_users(users, project, &declaration, namespace, without_helm))
 }
 
-fn with_deploy_users(users: Vec<User>, project: &Project, declaration: &Declaration, namespace: &str) -> Vec<Admitted> {
-    let deploying = project.services.iter().map(|service| deploy_user(&service.name, project, declaration, namespace));
+fn with_deploy_users(users: Vec<User>, project: &Project, declaration: &Declaration, namespace: &str, without_helm: bool) -> Vec<Admitted> {
+    let deploying = project.service_names().map(|service| {
+        // This is the owner name that the chart `service` uses.
+        let of_chart = format!("helm/{namespace}/service/{service}");
+        let owner = if without_helm { Record::owner_without_helm(service) } else { of_chart };
+        deploy_user(service, project, declaration, &owner)
+    });
     let admitted = |mut user: User| {
         let service = project.service(&user.name).ok();
         // A first event or a first subscriber then needs no operator. A service without a database can only consume.
@@ -99,7 +104,7 @@ fn read_only_user(project: &Project, declaration: &Declaration) -> User {
 }
 
 /// The user for `streams apply --for-service`, which may manage only this service's consumer, buckets and declarations.
-fn deploy_user(service: &str, project: &Project, declaration: &Declaration, namespace: &str) -> User {
+fn deploy_user(service: &str, project: &Project, declaration: &Declaration, owner: &str) -> User {
     let stream = declaration.stream_name();
     let mut requests = reads(stream);
     requests.push(format!("CONSUMER.CREATE.{stream}.{service}"));
@@ -108,8 +113,7 @@ fn deploy_user(service: &str, project: &Project, declaration: &Declaration, name
         requests.extend(["INFO", "CREATE", "UPDATE"].map(|operation| format!("STREAM.{operation}.KV_{bucket}")));
     }
     let mut publish: Vec<String> = requests.iter().map(|request| format!("$JS.API.{request}")).collect();
-    // This is the owner name that the chart `service` uses.
-    publish.push(store::subject(&format!("helm/{namespace}/service/{service}"), ">"));
+    publish.push(store::subject(owner, ">"));
     let name = permissions::deploy_user(service);
     // The heartbeats show whether another service's old replicas still need what a deployment removes.
     let subscribe = vec![format!("{}.>", permissions::inbox_prefix(&name)), heartbeat::SUBJECTS.to_owned()];
