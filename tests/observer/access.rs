@@ -146,6 +146,7 @@ async fn bad_input_is_a_400_that_names_it(api: &Api) {
     for (body, field) in [
         (json!({ "service": "payments", "token": 7, "reason": "fixed" }), "token"),
         (json!({ "service": "payments", "token": Uuid::max(), "reason": " " }), "reason"),
+        (json!({ "service": "payments", "token": Uuid::max(), "reason": "é".repeat(501) }), "reason"),
     ] {
         let (status, problem) = api.post("dead/redrive", &body).await;
         assert_eq!((status, &problem["parameter"]), (400, &json!(field)), "{problem}");

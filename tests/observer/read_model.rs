@@ -40,6 +40,7 @@ async fn lists_counts_and_look_ups_agree_with_what_was_published() {
     assert_eq!(keys(&api, "kind=order&since=5m").await, ["late"]);
     assert_eq!(keys(&api, "limit=2&until=980s").await, all[6..]);
     assert_eq!(api.get("flows?limit=1&type=orders.order_confirmed").await["total"], 7);
+    assert_eq!(api.get("flows?limit=1&until=980s").await["total"], 4);
     for (query, matched, key) in [
         ("stuck", "flow", "stuck"),
         (&stuck.metadata.correlation_id.to_string().to_uppercase(), "flow", "stuck"),

@@ -115,6 +115,7 @@ async fn an_offered_event_is_published_once_and_starts_a_linked_flow(mesh: &Bare
     events.sort();
     assert_eq!(events, ["CancellationRequested", "Cancelled", "Held", "Operator's act"]);
     assert_eq!(json!([first["flow"]["state"], first["anomalies"]]), json!(["cancelled", []]));
+    assert_eq!(first["flow"]["event_count"], 3, "an act is no event, as in `flows show`");
     let act = &first["acts"][0];
     assert_eq!(json!([act["what"], act["reason"]]), json!(["published CancellationRequested", "[masked] has asked"]));
     assert!(act["who"].as_str().unwrap().starts_with("token ") && !first.to_string().contains(GUEST), "{first}");

@@ -221,10 +221,21 @@ async fn a_pause_is_the_cause_of_a_flow_until_it_is_resumed(shop: &Shop, api: &A
     assert_eq!(api.viewer().post(path, &pause).await.0, 403);
     assert_eq!(api.post(path, &json!({ "paused": true })).await.0, 400);
     assert_eq!(api.post(path, &pause).await.1["state"], "paused");
+    for (request, status) in [
+        (json!({ "paused": true, "reason": "unaware of the audit" }), 409),
+        (json!({ "paused": false, "revision": 0 }), 409),
+        (json!({ "paused": false, "reason": "x".repeat(501) }), 400),
+        (pause, 200),
+    ] {
+        assert_eq!(api.post(path, &request).await.0, status, "{request}");
+    }
     let order = Uuid::from_u128(3).to_string();
     Event::created(&order, 121).publish(&shop.connect("orders").await).await;
     api.until("flows?cause=paused", |list| list["flows"][0]["key"] == order).await;
     until_shown(shop, &order, "paused").await;
+    let stuck = shop.run(&["flows", "stuck", "--service", "payments"], &[1]).await;
+    let mut groups = stuck["groups"].as_array().unwrap().iter();
+    assert!(groups.all(|it| it["cause"] == "paused" || !it["keys"].to_string().contains(&order)), "{stuck}");
     api.until_text(&format!("/flows/{order}"), &["charge-customer is paused by"]).await;
     let html = api.text(page).await;
     assert!(html.contains("&lt;b&gt;audit") && html.contains(">Resume<"), "{html}");

@@ -56,7 +56,7 @@ endpoints! {
     DeadDiscard = "dead.discard",
     /// Lists operations.
     OperationList = "operation.list",
-    /// Shows the progress of an operation.
+    /// Shows the progress of an operation, or the [history](crate::history) of dead letters.
     OperationShow = "operation.show",
     /// Stops an operation.
     OperationStop = "operation.stop",

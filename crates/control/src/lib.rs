@@ -12,9 +12,11 @@
 pub mod act;
 pub mod dead;
 pub mod endpoint;
+pub mod errors;
 pub mod explain;
 pub mod gap;
 pub mod heartbeat;
+pub mod history;
 pub mod holdup;
 pub mod operation;
 pub mod outbox;

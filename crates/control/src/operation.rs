@@ -8,8 +8,8 @@ use time::OffsetDateTime;
 use time::serde::rfc3339;
 use uuid::Uuid;
 
-/// How long the token of a preview is valid.
-pub const TOKEN_SECONDS: u32 = 300;
+/// How long a preview can be confirmed.
+pub const TOKEN_SECONDS: u32 = 900;
 
 /// The action that an operation applies to its members.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

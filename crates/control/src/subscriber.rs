@@ -19,6 +19,9 @@ pub struct PauseRequest {
     /// The reason to record. A pause needs one.
     #[serde(default)]
     pub reason: String,
+    /// The [`Subscriber::revision`] that the requester has seen. The request is refused if it has changed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub revision: Option<i64>,
 }
 
 /// The subscribers of a service.
@@ -49,6 +52,9 @@ pub struct Subscriber {
     pub name: String,
     /// Null while it runs.
     pub pause: Option<Pause>,
+    /// The resume that ended its last pause.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub resume: Option<Resume>,
     /// Its rate limit, as text.
     pub rate_limit: Option<String>,
     /// Its parked deliveries.
@@ -56,6 +62,32 @@ pub struct Subscriber {
     /// Why it shares no transaction although it may, as far as the replica that answers has found out.
     #[serde(default)]
     pub runs_alone: Option<String>,
+}
+
+impl Subscriber {
+    /// Changes with each pause and resume. It is the time of the last one in milliseconds, or 0.
+    #[must_use]
+    pub fn revision(&self) -> i64 {
+        revision(self.pause.as_ref(), self.resume.as_ref())
+    }
+}
+
+/// The [`Subscriber::revision`] that these records give.
+#[must_use]
+pub fn revision(pause: Option<&Pause>, resume: Option<&Resume>) -> i64 {
+    let paused_at = pause.filter(|pause| !pause.for_rebuild).map(|pause| pause.since);
+    paused_at.or(resume.map(|resume| resume.at)).map_or(0, |at| at.unix_millis())
+}
+
+/// The end of a pause.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Resume {
+    /// The requester.
+    pub who: String,
+    /// The requester's reason, which may be empty.
+    pub reason: String,
+    /// When it happened.
+    pub at: Timestamp,
 }
 
 /// The reason why a subscriber gets no deliveries.

@@ -21,6 +21,9 @@ const ANOMALIES_MAX: usize = 100;
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Outline {
     events: u64,
+    /// Those of them that record an operator's act. An older build's outline lacks it.
+    #[serde(default)]
+    acts: u64,
     /// The stream sequence of the first event of each name.
     firsts: BTreeMap<String, u64>,
     /// The same for the last. An older build's outline lacks it.
@@ -88,6 +91,11 @@ impl Outline {
         self.events
     }
 
+    /// How many of those record an operator's act.
+    pub fn act_count(&self) -> u64 {
+        self.acts
+    }
+
     /// The stream sequence of the last event.
     pub fn last_sequence(&self) -> u64 {
         self.last_sequence
@@ -153,7 +161,9 @@ impl Outline {
         if event.metadata.is_scheduled() {
             self.last_scheduled = Some(sequence);
         }
-        if !control::act::is_record(&event.metadata) {
+        if control::act::is_record(&event.metadata) {
+            self.acts += 1;
+        } else {
             self.latest = self.latest.max(Some((event.metadata.time.unix_millis(), sequence)));
         }
         if is_about_own_key(event) {

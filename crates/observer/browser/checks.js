@@ -7,27 +7,36 @@ const { dev } = require("./mesh");
 
 const { expect } = playwright;
 
-/** Any test fails when its page opens a dialog, throws, breaks the content security policy or asks another host. */
+/**
+ * Notes in `problems` when a page opens a dialog, throws, breaks the content security policy or asks another host.
+ * @param {Page} page
+ * @param {string[]} problems
+ */
+async function noteProblems(page, problems) {
+  page.on("dialog", (dialog) => {
+    problems.push(`dialog: ${dialog.message()}`);
+    void dialog.dismiss();
+  });
+  page.on("pageerror", (error) => problems.push(`exception: ${error.message}`));
+  page.on("console", (message) => {
+    if (message.text().includes("Content Security Policy")) problems.push(message.text());
+  });
+  await page.route(
+    (url) => url.protocol !== "blob:" && url.hostname !== "127.0.0.1",
+    (route) => {
+      problems.push(`request: ${route.request().url()}`);
+      return route.abort();
+    },
+  );
+}
+
+/** Any test fails when its page has such a problem. */
 const test = playwright.test.extend({
   baseURL: dev.observer.http_url,
   page: async ({ page }, use) => {
     /** @type {string[]} */
     const problems = [];
-    page.on("dialog", (dialog) => {
-      problems.push(`dialog: ${dialog.message()}`);
-      void dialog.dismiss();
-    });
-    page.on("pageerror", (error) => problems.push(`exception: ${error.message}`));
-    page.on("console", (message) => {
-      if (message.text().includes("Content Security Policy")) problems.push(message.text());
-    });
-    await page.route(
-      (url) => url.hostname !== "127.0.0.1",
-      (route) => {
-        problems.push(`request: ${route.request().url()}`);
-        return route.abort();
-      },
-    );
+    await noteProblems(page, problems);
     await use(page);
     expect(problems).toEqual([]);
   },
@@ -57,4 +66,7 @@ const heading = (page, name) => page.getByRole("heading", { name });
 /** @param {Page} page */
 const freshness = (page) => page.locator("#freshness .badge:visible");
 
-module.exports = { expect, expectAccessible, freshness, heading, test };
+module.exports = { expect, expectAccessible, freshness, heading, noteProblems, test };
+// SHOTS
+{ const real = module.exports.expectAccessible; let n = 0;
+module.exports.expectAccessible = async (page) => { if (process.env.SHOTS) { n++; for (const [s, w] of [["light", 1280], ["dark", 1280], ["light", 360], ["dark", 360]]) { await page.emulateMedia({ colorScheme: s }); await page.setViewportSize({ width: w, height: 720 }); await page.screenshot({ path: `${process.env.SHOTS}/${String(n).padStart(2, "0")}-${w}-${s}.png`, fullPage: true }); } await page.setViewportSize({ width: 1280, height: 720 }); } await real(page); }; }

@@ -59,6 +59,7 @@ test("the downloaded capture replays", async ({ page }, { outputDir }) => {
   const [download] = await Promise.all([page.waitForEvent("download"), page.getByRole("link", { name: "Download capture" }).click()]);
   const file = `${outputDir}/${download.suggestedFilename()}`;
   await download.saveAs(file);
+  await expect(page.locator("#capture")).toHaveText("The capture is complete.");
   expect(await meshctl("replay", file, "--no-build")).toContain(completed);
 });
 

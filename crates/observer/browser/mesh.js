@@ -24,7 +24,7 @@ function variable(name) {
 
 /**
  * @type {{
- *   nats: { url: string },
+ *   nats: { url: string, operator_creds: string },
  *   observer: { http_url: string, database_url: string, nats_creds: string },
  *   services: Record<string, { http_url: string, pid: number }[]>,
  * }}

@@ -72,6 +72,12 @@ impl Heartbeats {
             && self.down.lock().unwrap_or_else(PoisonError::into_inner).contains(service)
     }
 
+    /// Whether a running service has no database.
+    pub(crate) fn lacks_database(&self, service: &str) -> bool {
+        let beats = self.beats.lock().unwrap_or_else(PoisonError::into_inner);
+        beats.values().any(|beat| beat.heartbeat.service == service && beat.details.database.is_none())
+    }
+
     pub(crate) fn set_down(&self, down: BTreeSet<String>) {
         *self.down.lock().unwrap_or_else(PoisonError::into_inner) = down;
     }

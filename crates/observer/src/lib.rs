@@ -31,8 +31,9 @@
 //! - The parts of such a flow are matched on its latest 20,000 messages. Its row in lists and metrics follows new events after
 //!   a quarter of a second for each 1,000 events.
 //! - Ended flows are marked by the newest 2,000 dead and 2,000 parked deliveries of each running service.
-//! - A service lists 200 dead letters at a time, and "Redrive all" takes those of one group. For a service without a database,
-//!   the overview counts at most 200.
+//! - A service lists 200 dead letters at a time. "Redrive all" reads on, and takes the newest 10,000 of its group. For a service
+//!   without a database, it takes 1,000, and the overview counts at most 200.
+//! - A list that is filtered by time, context or starter counts up to 100,000 flows.
 //! - Outside its field, a personal value is masked only within its flow and those linked to it, in the places and spellings
 //!   that a capture replaces. A value of 4 to 7 bytes is also masked as a whole word or number, and a shorter one as a whole
 //!   string. A UUID that a flow starts from is the flow's id, and is not masked. Captures have pseudonyms for both roles.
@@ -42,10 +43,13 @@
 //!
 //! # Changing the pages
 //!
+//! A page that extends `layout.html` is live without doing anything: the script fetches it again, and says "Live" only while
+//! that succeeds. One whose block `refresh` is `never`, and any answer to a form, says "Snapshot".
+//!
 //! The templates, style sheet and script in `web/` are built into the program. A debug build reads them from
 //! `OBSERVER_WEB_DIR` instead, at every request. `cargo xtask scripts` lints them. The browser tests in `browser/` install
-//! Chromium and Node.js if need be. `cargo test --workspace --test system_dev browser` runs them on the shop, `--test scaffold`
-//! on a new project, and `--test system_observer repair` runs those of acts.
+//! Chromium, Node.js and nginx if need be. `cargo test --workspace --test system_dev browser` runs them on the shop, `--test scaffold`
+//! on a new project, and `--test system_observer` runs those of acts (`repair`) and of an incident behind nginx (`incident`).
 
 // The layers, top to bottom: each uses only those below it.
 mod server;
@@ -63,6 +67,7 @@ mod state;
 mod heartbeats;
 mod metrics;
 mod previews;
+mod remembered;
 mod store;
 
 mod access;

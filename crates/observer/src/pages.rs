@@ -1,6 +1,7 @@
 //! The HTML pages. Each renders what the JSON API returns, so a page can show nothing that its caller may not read.
 
 mod act;
+mod address;
 mod dead;
 mod format;
 mod graph;
@@ -9,8 +10,6 @@ mod plot;
 mod subscriber;
 mod timeline;
 mod web;
-
-use std::collections::BTreeMap;
 
 use axum::Router;
 use axum::extract::rejection::{PathRejection, QueryRejection};
@@ -22,8 +21,9 @@ use minijinja::context;
 use minijinja::value::Serde;
 use serde::Deserialize;
 
-use crate::query::Version;
+use crate::query::{Version, cursor_at};
 use crate::{FlowFilter, Observer, Paging};
+use address::Address;
 use page::{Failure, Page};
 
 pub(crate) fn router(observer: Observer) -> Router {
@@ -54,11 +54,22 @@ async fn overview(State(observer): State<Observer>, page: Page) -> Response {
     .await
 }
 
+/// With `pinned`, the script asks for a first page again from the row on that it shows first. Newer flows are then only
+/// offered, so that no row moves away under the pointer.
 async fn flows(State(observer): State<Observer>, page: Page, RawQuery(query): RawQuery) -> Response {
-    let query = query.unwrap_or_default();
+    let mut address = Address::read(query.as_deref(), FlowFilter::PARAMETERS);
+    let mut is_pinned = address.ignored.remove("pinned");
     page.show("flows.html", async {
-        let list = observer.flow_list(&page.caller, &FlowFilter::parse(&query)?).await?;
-        Ok(context! { list => Serde(list), query => Serde(parameters(&query)) })
+        let mut list = observer.flow_list(&page.caller, &FlowFilter::parse(&address.query())?).await?;
+        if is_pinned {
+            address.remove("cursor");
+            if list.flows.is_empty() {
+                is_pinned = false;
+                list = observer.flow_list(&page.caller, &FlowFilter::parse(&address.query())?).await?;
+            }
+        }
+        let pin = list.flows.first().map(cursor_at);
+        Ok(context! { list => Serde(list), pin, is_pinned, ..address.context() })
     })
     .await
 }
@@ -164,22 +175,10 @@ async fn graph(State(observer): State<Observer>, page: Page) -> Response {
 }
 
 async fn services(State(observer): State<Observer>, page: Page) -> Response {
-    page.render(StatusCode::OK, "services.html", context! { services => Serde(observer.services().services) })
+    let services = observer.services_with_pauses().await.services;
+    page.render(StatusCode::OK, "services.html", context! { services => Serde(services) })
 }
 
 async fn unknown(page: Page) -> Response {
     page.fail(Failure::new(StatusCode::NOT_FOUND, "there is no page at this address".to_owned()))
-}
-
-/// The parameters of a query that have a value, for links that keep them. Repeated ones are joined with commas.
-fn parameters(query: &str) -> BTreeMap<String, String> {
-    let mut found: BTreeMap<String, String> = BTreeMap::new();
-    for (name, value) in url::form_urlencoded::parse(query.as_bytes()).filter(|(_, value)| !value.is_empty()) {
-        let known = found.entry(name.into_owned()).or_default();
-        if !known.is_empty() {
-            known.push(',');
-        }
-        known.push_str(&value);
-    }
-    found
 }

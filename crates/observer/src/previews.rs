@@ -4,6 +4,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use control::operation::TOKEN_SECONDS;
 use flows::operator::{Batch, PlannedAct};
 use tokio::time::Instant;
 use uuid::Uuid;
@@ -12,7 +13,7 @@ use crate::error::Error;
 use crate::view::{ActKind, ActOperation, FlowAct};
 
 /// How long a preview can be confirmed, and how long the outcome is shown.
-const KEPT_FOR: Duration = Duration::from_secs(15 * 60);
+const KEPT_FOR: Duration = Duration::from_secs(TOKEN_SECONDS as u64);
 /// Beyond this many, the oldest is dropped early.
 const KEPT_MAX: usize = 50;
 

@@ -24,6 +24,7 @@ use crate::clock;
 use crate::heartbeats::Heartbeats;
 use crate::metrics::Metrics;
 use crate::previews::Previews;
+use crate::remembered::RememberedActs;
 use crate::store::{Changes, Store};
 use crate::view::{Freshness, Status};
 
@@ -35,7 +36,7 @@ const CAPTURES_AT_ONCE: usize = 2;
 const DEAD_PAGES_MAX: usize = 10;
 
 /// Raised when a build derives other rows from the same events, so that the flows that an older one stored are corrected.
-const DERIVATION: u32 = 4;
+const DERIVATION: u32 = 5;
 
 /// A running observer. The JSON API and the pages call the same methods of it.
 #[derive(Debug, Clone)]
@@ -49,6 +50,7 @@ pub struct Shared {
     pub(crate) heartbeats: Heartbeats,
     pub(crate) metrics: Metrics,
     pub(crate) previews: Previews,
+    pub(crate) remembered: RememberedActs,
     pub(crate) changes: broadcast::Sender<Changed>,
     pub(crate) captures: Semaphore,
     pub(crate) shutdown: CancellationToken,
@@ -106,6 +108,7 @@ impl Observer {
             heartbeats: Heartbeats::new(),
             metrics: Metrics::new()?,
             previews: Previews::default(),
+            remembered: RememberedActs::default(),
             changes: broadcast::Sender::new(CHANGES_BUFFERED),
             captures: Semaphore::new(CAPTURES_AT_ONCE),
             shutdown: CancellationToken::new(),

@@ -8,6 +8,7 @@
 
 mod activity;
 mod context;
+mod counts;
 mod derive;
 mod erasure;
 mod events;
@@ -29,12 +30,13 @@ use time::OffsetDateTime;
 use uuid::Uuid;
 
 pub(crate) use activity::{Activity, Series, latency, minute_of};
+pub(crate) use counts::Scope;
 pub(crate) use derive::Derived;
 pub(crate) use events::{Message, Row};
 pub(crate) use flow::{Category, Counted, DEAD_LETTER, Explanation, FlowRecord};
 pub(crate) use links::Moved;
 pub(crate) use page::MessagePage;
-pub(crate) use read::{ListPosition, PartCount};
+pub(crate) use read::{ListPosition, PartCount, Snapshot};
 pub(crate) use write::{Changes, Finished};
 
 const CONNECTIONS_MAX: u32 = 8;

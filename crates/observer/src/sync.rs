@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use control::dead::LIMIT_MAX;
 use control::endpoint::Endpoint;
+use control::errors::describe;
 use control::heartbeat::Handler;
 use envelope::Timestamp;
 use flows::Timeline;
@@ -73,7 +74,7 @@ async fn repeat<F: Future<Output = More>>(
     loop {
         let result = step(observer.clone()).await;
         if let (Err(error), false) = (&result, is_failing) {
-            tracing::warn!("cannot {task}, and will keep trying: {error:#}");
+            tracing::warn!("cannot {task}, and will keep trying: {}", describe(&**error));
         }
         is_failing = result.is_err();
         let pause = result.map_or(RETRY_AFTER, |has_more| if has_more { YIELD } else { pause });

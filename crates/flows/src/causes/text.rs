@@ -35,8 +35,9 @@ impl fmt::Display for Cause {
             Self::ParkedBehind { subscriber, behind } => {
                 write!(f, "parked: {subscriber} holds it behind the earlier event {behind}")
             }
-            Self::DeadLetter { subscriber, event_id, reason, error, .. } => {
-                write!(f, "dead letter: {subscriber} failed on {event_id} ({reason}): {}", Escaped(error))
+            Self::DeadLetter { subscriber, event_id, state, reason, error } => {
+                let discarded = if state == "discarded" { "discarded " } else { "" };
+                write!(f, "{discarded}dead letter: {subscriber} failed on {event_id} ({reason}): {}", Escaped(error))
             }
             Self::NothingEmitted { subscriber, reason: Some(reason) } if reason == FAILED_AFTER_CLAIM => {
                 write!(f, "handled, nothing published: {subscriber} failed after its claim was committed")

@@ -3,6 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 
+use crate::base::errors::describe;
 use crate::base::redaction::{for_log, without_secrets};
 use crate::nats::bucket::KvError;
 use crate::outbox::PublishError;
@@ -167,7 +168,7 @@ impl<E: Into<anyhow::Error>> From<E> for Failure {
 pub(crate) fn text_of(error: &anyhow::Error) -> String {
     match error.downcast_ref() {
         Some(Quoting { text, .. }) => text.clone(),
-        None => without_secrets(&format!("{error:#}")),
+        None => without_secrets(&describe(&**error)),
     }
 }
 

@@ -13,9 +13,9 @@ use tracing::{Instrument, Span, field};
 
 use super::problem::Kind;
 use super::{Problem, admin};
-use crate::base::metrics;
 use crate::base::redaction::for_log;
 use crate::base::telemetry::{conventions, trace};
+use crate::base::{errors, metrics};
 
 /// The outermost layer: one span and one measurement per request, and every error as a problem.
 pub(super) async fn observe(request: Request, next: Next) -> Response {
@@ -88,7 +88,7 @@ async fn settle(response: Response, path: String) -> Response {
     };
     match problem.cause() {
         Some(cause) if problem.status().is_server_error() => {
-            let error = for_log(&format!("{cause:#}"), &[], "");
+            let error = for_log(&errors::describe(&**cause), &[], "");
             tracing::error!(status = problem.status().as_u16(), %error, "request failed");
         }
         _ => tracing::debug!(status = problem.status().as_u16(), "request refused"),

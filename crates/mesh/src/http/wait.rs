@@ -18,6 +18,7 @@ use super::operation::Operation;
 use super::reply::{AWAITED_KEY, Rendered, Reply};
 use super::transaction::REPLAYED;
 use crate::Mesh;
+use crate::base::errors::describe;
 use crate::base::redaction::for_log;
 
 pub(super) use waiters::Waiters;
@@ -64,7 +65,7 @@ impl Wait {
                 Err(problem) if problem.status().is_client_error() => return Some(problem.into_response()),
                 Err(problem) if problem.status() == StatusCode::SERVICE_UNAVAILABLE => {}
                 Err(problem) => {
-                    let error = for_log(&format!("{:#}", anyhow::Error::from(problem)), &[], "");
+                    let error = for_log(&describe(&problem), &[], "");
                     tracing::warn!(operation = O::NAME, %error, "the outcome cannot be read; the request gets its usual reply");
                     return None;
                 }

@@ -7,7 +7,7 @@ use sqlx::{Connection, PgPool};
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
 use crate::base::context::ServiceContext;
-use crate::base::errors::Refused;
+use crate::base::errors::{Refused, describe};
 use crate::base::lifecycle::{Check, Lifecycle};
 use crate::base::metrics;
 use crate::base::ops::{Gauges, ServerConnections};
@@ -112,8 +112,13 @@ pub(crate) async fn check_broker(broker: &Broker, lifecycle: &Lifecycle) {
     if alive {
         lifecycle.readiness().holds(Check::Broker);
         broker.measure_certificates().await;
-    } else {
+    } else if broker.events().is_connected() {
         lifecycle.readiness().fails(Check::Broker, "NATS does not answer");
+    } else {
+        match lifecycle.soft().run_until_cancelled(broker.refusal()).await.flatten() {
+            Some(refusal) => lifecycle.readiness().broker_refuses(describe(&refusal)),
+            None => lifecycle.readiness().broker_is_down(),
+        }
     }
 }
 

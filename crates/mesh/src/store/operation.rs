@@ -1,6 +1,8 @@
 //! Limits and errors that both stores share for operations on dead letters.
 
+use control::act::TEXT_CHARS_MAX;
 use control::operation::{Action, StartRequest};
+use control::subscriber::{Pause, Resume};
 use uuid::Uuid;
 
 use crate::nats::bucket::KvError;
@@ -25,6 +27,8 @@ pub(crate) enum OperationError {
     Unknown(Uuid),
     #[error("{0}")]
     Incomplete(&'static str),
+    #[error("`reason` and `who` may have at most {TEXT_CHARS_MAX} characters each")]
+    TooLong,
     #[error("the database request failed")]
     Database(#[from] sqlx::Error),
     #[error("the bucket request failed")]
@@ -37,22 +41,38 @@ pub(crate) const TROUBLES_MAX: i64 = 20;
 /// The maximum number of operations listed.
 pub(crate) const LISTED_MAX: i64 = 50;
 
-/// The longest reason or name that is stored.
-const REASON_CHARS_MAX: usize = 500;
-
 /// Trims and truncates text, and replaces NUL, so that both stores accept it.
 pub(crate) fn sanitize_reason(text: &str) -> String {
-    text.trim().replace('\0', "\u{fffd}").chars().take(REASON_CHARS_MAX).collect()
+    text.trim().replace('\0', "\u{fffd}").chars().take(TEXT_CHARS_MAX).collect()
 }
 
 /// How many event ids of the dead letters that wait behind one are shown.
 pub(crate) const BEHIND_MAX: i64 = 50;
 
-/// Refuses a request that would leave no record of who asked and why, or would never finish.
-pub(super) fn validate(request: &StartRequest) -> Result<(), OperationError> {
-    if request.reason.trim().is_empty() || request.who.trim().is_empty() {
+/// An operator's change of whether a subscriber runs.
+#[derive(Debug, Clone)]
+pub(crate) enum PauseChange {
+    Pause(Pause),
+    Resume(Resume),
+}
+
+/// Refuses a request that would leave no record of who asked and why, or only a part of it.
+pub(crate) fn require_record(who: &str, reason: &str) -> Result<(), OperationError> {
+    if reason.trim().is_empty() || who.trim().is_empty() {
         return Err(OperationError::Incomplete("`reason` and `who` are required"));
     }
+    require_room(who, reason)
+}
+
+/// Refuses a name or a reason that is too long to be stored whole.
+pub(crate) fn require_room(who: &str, reason: &str) -> Result<(), OperationError> {
+    let fits = |text: &str| text.trim().chars().count() <= TEXT_CHARS_MAX;
+    if fits(who) && fits(reason) { Ok(()) } else { Err(OperationError::TooLong) }
+}
+
+/// Refuses a request that would leave no record, or would never finish.
+pub(super) fn validate(request: &StartRequest) -> Result<(), OperationError> {
+    require_record(&request.who, &request.reason)?;
     if request.rate_per_second == Some(0) {
         return Err(OperationError::Incomplete("`rate_per_second` is at least 1"));
     }

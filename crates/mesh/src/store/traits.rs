@@ -6,15 +6,16 @@ use std::sync::Arc;
 use control::dead::{Details, Filter, Page, Preview};
 use control::explain::{Blocked, Delivered};
 use control::gap::Acceptance;
+use control::history::{Entry, Subject};
 use control::operation::{Action, Overview, Progress, StartRequest};
 use control::rehearsal::Rehearsal;
-use control::subscriber::Pause;
+use control::subscriber::Resume;
 use nats_rules::KeyOrder;
 use sqlx::PgPool;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
-use super::operation::OperationError;
+use super::operation::{OperationError, PauseChange};
 use super::redrive::Engine;
 use super::redrive::jobs::Jobs;
 use super::redrive::retries::Retries;
@@ -32,12 +33,16 @@ pub(crate) trait Records: Inbox {
     /// The parked deliveries of these events that wait for an earlier one of their key.
     fn blocked(&self, events: &[Uuid]) -> impl Future<Output = anyhow::Result<Vec<Blocked>>> + Send;
 
-    /// Pauses a subscriber, or resumes it with `None`.
+    /// Pauses or resumes a subscriber. Returns false, with nothing changed, if it no longer has this `revision`.
     fn set_pause(
         &self,
         subscriber: &str,
-        pause: Option<&Pause>,
-    ) -> impl Future<Output = Result<(), OperationError>> + Send;
+        change: &PauseChange,
+        revision: Option<i64>,
+    ) -> impl Future<Output = Result<bool, OperationError>> + Send;
+
+    /// The resume that ended a subscriber's last pause.
+    fn last_resume(&self, subscriber: &str) -> impl Future<Output = Result<Option<Resume>, OperationError>> + Send;
 
     /// Records for good that an operator has accepted a gap.
     fn record_gap(&self, acceptance: &Acceptance) -> impl Future<Output = Result<(), OperationError>> + Send;
@@ -117,6 +122,9 @@ pub(crate) trait DeadLetterStore: Jobs + Retries + Sized {
     fn operations(&self) -> impl Future<Output = Result<Vec<Overview>, Self::Error>> + Send;
 
     fn progress(&self, operation_id: Uuid) -> impl Future<Output = Result<Progress, OperationError>> + Send;
+
+    /// What operations have done with some dead letters.
+    fn history(&self, subject: &Subject) -> impl Future<Output = Result<Vec<Entry>, Self::Error>> + Send;
 
     /// Stops a running operation where it is.
     fn stop(&self, operation_id: Uuid, who: &str) -> impl Future<Output = Result<Progress, OperationError>> + Send;

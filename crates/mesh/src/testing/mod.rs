@@ -130,7 +130,7 @@ impl Running {
         Ok(())
     }
 
-    /// Stops immediately, as after a second signal. Transactions in flight still run to completion.
+    /// Stops immediately, as after a second Ctrl-C. Transactions in flight still run to completion.
     pub fn kill(self) {
         self.lifecycle.kill();
     }

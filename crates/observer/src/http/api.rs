@@ -170,7 +170,7 @@ async fn graph(State(observer): State<Observer>) -> Reply<Graph> {
 /// Lists the services and their instances
 #[utoipa::path(get, path = "/services", responses((status = OK, description = "The services", body = Services)))]
 async fn services(State(observer): State<Observer>) -> Json<Services> {
-    Json(observer.services())
+    Json(observer.services_with_pauses().await)
 }
 
 /// Returns whether a subscriber is running, paused or being rebuilt

@@ -12,10 +12,10 @@ use minijinja::value::Serde;
 use serde_json::{Map, Value, json};
 use uuid::Uuid;
 
+use super::address::Address;
 use super::page::{Failure, Page};
-use super::parameters;
-use crate::Observer;
 use crate::view::{ActConfirmation, ActOperation, ActRequest};
+use crate::{FlowFilter, Observer};
 
 type Id = Result<Path<Uuid>, PathRejection>;
 
@@ -36,10 +36,11 @@ async fn for_one(State(observer): State<Observer>, page: Page, id: Result<Path<S
 }
 
 async fn for_many(State(observer): State<Observer>, page: Page, RawQuery(query): RawQuery) -> Response {
-    let filter = query.unwrap_or_default();
+    let address = Address::read(query.as_deref(), FlowFilter::PARAMETERS);
+    let filter = address.query();
     page.show("acts.html", async {
         let choices = observer.act_choices(&page.caller, None, Some(&filter)).await?;
-        Ok(context! { choices => Serde(choices), flow => (), query => Serde(parameters(&filter)), filter => filter.as_str() })
+        Ok(context! { choices => Serde(choices), flow => (), filter => filter.as_str(), ..address.context() })
     })
     .await
 }

@@ -10,9 +10,9 @@ use minijinja::value::Serde;
 use serde::Deserialize;
 use uuid::Uuid;
 
+use super::address::Address;
 use super::page::{Failure, Page};
-use super::parameters;
-use crate::view::{Action, ActionRequest, PreviewRequest};
+use crate::view::{Action, ActionRequest, GroupSelection, PreviewRequest};
 use crate::{DeadFilter, Observer};
 
 pub(super) fn routes() -> Router<Observer> {
@@ -24,12 +24,12 @@ pub(super) fn routes() -> Router<Observer> {
 }
 
 async fn list(State(observer): State<Observer>, page: Page, RawQuery(query): RawQuery) -> Response {
-    let query = query.unwrap_or_default();
+    let address = Address::read(query.as_deref(), DeadFilter::PARAMETERS);
     page.show("dead.html", async {
-        let dead = observer.dead(&page.caller, &DeadFilter::parse(&query)?).await?;
+        let dead = observer.dead(&page.caller, &DeadFilter::parse(&address.query())?).await?;
         let letters = dead.groups.iter().flat_map(|group| &group.letters);
         let failed = letters.filter(|letter| flows::is_dead_letter(&letter.state, &letter.reason)).count();
-        Ok(context! { dead => Serde(dead), failed => Serde(failed), query => Serde(parameters(&query)) })
+        Ok(context! { dead => Serde(dead), failed => Serde(failed), ..address.context() })
     })
     .await
 }
@@ -47,11 +47,30 @@ async fn letter(
     .await
 }
 
+/// Either `ids`, or the fields of a [`GroupSelection`].
 #[derive(Deserialize)]
 struct Selection {
     service: String,
     /// Separated by commas.
-    ids: String,
+    ids: Option<String>,
+    subscriber: Option<String>,
+    reason: Option<String>,
+    digest: Option<String>,
+    flow: Option<String>,
+}
+
+impl Selection {
+    fn request(self, action: Action) -> Result<PreviewRequest, Failure> {
+        let number = |id: &str| id.parse().map_err(|_| Failure::bad_request(format!("ids: {id:?} is not a number")));
+        let ids = self.ids.iter().flat_map(|ids| ids.split(',')).map(number).collect::<Result<_, _>>()?;
+        let group = match (self.subscriber, self.reason, self.digest) {
+            (Some(subscriber), Some(reason), Some(digest)) => {
+                Some(GroupSelection { subscriber, reason, digest, flow: self.flow })
+            }
+            _ => None,
+        };
+        Ok(PreviewRequest { service: self.service, action, ids, group })
+    }
 }
 
 async fn preview(
@@ -61,13 +80,9 @@ async fn preview(
     selection: Result<Query<Selection>, QueryRejection>,
 ) -> Response {
     page.show("preview.html", async {
-        let (Path(action), Query(Selection { service, ids })) = (action?, selection?);
-        let number =
-            |id: &str| id.parse::<i64>().map_err(|_| Failure::bad_request(format!("ids: {id:?} is not a number")));
-        let ids: Vec<i64> = ids.split(',').map(number).collect::<Result<_, _>>()?;
-        let request = PreviewRequest { service, action, ids };
-        let preview = observer.preview(&page.caller, &request).await?;
-        Ok(context! { preview => Serde(preview), ids => Serde(request.ids) })
+        let (Path(action), Query(selection)) = (action?, selection?);
+        let preview = observer.preview(&page.caller, &selection.request(action)?).await?;
+        Ok(context! { preview => Serde(preview) })
     })
     .await
 }

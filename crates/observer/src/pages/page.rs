@@ -5,10 +5,12 @@ use std::collections::BTreeMap;
 use axum::extract::rejection::{ExtensionRejection, FormRejection, PathRejection, QueryRejection};
 use axum::extract::{Extension, FromRequestParts};
 use axum::http::StatusCode;
+use axum::http::header::REFERER;
 use axum::http::request::Parts;
 use axum::response::{Html, IntoResponse, Redirect, Response};
 use minijinja::value::Serde;
 use minijinja::{Value, context};
+use url::{Position, Url};
 
 use super::web;
 use crate::{Caller, Error, Observer, PathPrefix};
@@ -23,6 +25,10 @@ pub(super) struct Page {
     prefix: PathPrefix,
     /// Without the prefix.
     path: String,
+    /// Whether it answers a form. Its address gives another page, or none, when it is fetched again.
+    is_answer: bool,
+    /// The path and query of the page that had the form.
+    form_address: Option<String>,
 }
 
 /// Why a page shows an error in place of its content.
@@ -37,8 +43,18 @@ impl FromRequestParts<Observer> for Page {
     async fn from_request_parts(parts: &mut Parts, observer: &Observer) -> Result<Self, Self::Rejection> {
         let Extension(caller) = Extension::from_request_parts(parts, observer).await?;
         let Extension(prefix) = Extension::from_request_parts(parts, observer).await?;
-        Ok(Self { caller, observer: observer.clone(), prefix, path: parts.uri.path().to_owned() })
+        let is_answer = !parts.method.is_safe();
+        let form_address = referrer(parts).filter(|_| is_answer);
+        let path = parts.uri.path().to_owned();
+        Ok(Self { caller, observer: observer.clone(), prefix, path, is_answer, form_address })
     }
+}
+
+/// The path and query of the page that a request comes from. A link to it stays on this host.
+fn referrer(parts: &Parts) -> Option<String> {
+    let url = Url::parse(parts.headers.get(REFERER)?.to_str().ok()?).ok()?;
+    let address = &url[Position::BeforePath..Position::AfterQuery];
+    (["http", "https"].contains(&url.scheme()) && !address.starts_with("//")).then(|| address.to_owned())
 }
 
 impl Page {
@@ -56,7 +72,8 @@ impl Page {
     }
 
     pub(super) fn fail(&self, Failure { status, detail }: Failure) -> Response {
-        self.render(status, "error.html", context! { code => status.as_u16(), detail })
+        let content = context! { code => status.as_u16(), detail, form_address => self.form_address.clone() };
+        self.render(status, "error.html", content)
     }
 
     pub(super) fn render(&self, code: StatusCode, template: &str, content: Value) -> Response {
@@ -67,6 +84,8 @@ impl Page {
         let values = context! {
             root => self.prefix.as_str(),
             path => self.path.as_str(),
+            template,
+            is_answer => self.is_answer,
             user => Serde(&self.caller),
             is_operator => self.caller.is_operator(),
             status => Serde(&mesh.status),

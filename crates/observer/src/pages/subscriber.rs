@@ -9,9 +9,9 @@ use axum::routing::get;
 use minijinja::context;
 use minijinja::value::Serde;
 
-use super::page::{Failure, Page};
-use crate::Observer;
+use super::page::Page;
 use crate::view::PauseRequest;
+use crate::{Error, Observer};
 
 type Names = Result<Path<(String, String)>, PathRejection>;
 
@@ -22,7 +22,7 @@ pub(super) fn routes() -> Router<Observer> {
 async fn show(State(observer): State<Observer>, page: Page, names: Names) -> Response {
     page.show("subscriber.html", async {
         let Path((service, name)) = names?;
-        Ok(context! { subscriber => Serde(observer.subscriber(&service, &name).await?) })
+        Ok(context! { subscriber => Serde(observer.subscriber(&service, &name).await?), refusal => (), typed => "" })
     })
     .await
 }
@@ -34,9 +34,23 @@ async fn set_paused(
     names: Names,
     request: Result<Form<PauseRequest>, FormRejection>,
 ) -> Response {
-    let changed = async {
-        let (Path((service, name)), Form(request)) = (names?, request?);
-        Ok::<_, Failure>(observer.set_paused(&page.caller, &service, &name, &request).await?)
+    let (Path((service, name)), Form(request)) = match (names, request) {
+        (Ok(names), Ok(request)) => (names, request),
+        (Err(rejection), _) => return page.fail(rejection.into()),
+        (_, Err(rejection)) => return page.fail(rejection.into()),
     };
-    changed.await.map_or_else(|failure| page.fail(failure), |_| page.redirect(uri.path()))
+    let error = match observer.set_paused(&page.caller, &service, &name, &request).await {
+        Ok(_) => return page.redirect(uri.path()),
+        Err(error @ (Error::Refused(_) | Error::Invalid { .. })) => error,
+        Err(error) => return page.fail(error.into()),
+    };
+    // The refusal is shown beside the state as it is now. A reason that only needs mending stays in the form.
+    let typed = if matches!(error, Error::Invalid { .. }) { request.reason } else { String::new() };
+    match observer.subscriber(&service, &name).await {
+        Ok(subscriber) => {
+            let content = context! { subscriber => Serde(subscriber), refusal => error.to_string(), typed };
+            page.render(error.status(), "subscriber.html", content)
+        }
+        Err(_) => page.fail(error.into()),
+    }
 }

@@ -1,4 +1,5 @@
-//! The geometry of a flow's timeline: a lane for each service, and in it a row for each event, failed delivery or open step.
+//! The geometry of a flow's timeline: a lane for each service, and in it a row for each event, redrive, discard, failed
+//! delivery or open step.
 //! Like events share a row, as do like deliveries.
 //!
 //! Horizontal positions are fractions from 0 to 1 and vertical ones are row numbers; the template scales both.
@@ -9,7 +10,7 @@ use flows::{fold_alike, fold_rounds};
 use serde::Serialize;
 use uuid::Uuid;
 
-use crate::view::{Delivery, Event, ExpectedStep, StepParts, TimelinePage};
+use crate::view::{Delivery, Event, ExpectedStep, LetterAct, StepParts, TimelinePage};
 
 /// A wait is cut when it is this many times as long as the median one, and is drawn half as long as that.
 const CUT_FROM: f64 = 8.0;
@@ -51,10 +52,14 @@ struct Row<'a> {
 #[derive(Debug, Serialize)]
 #[serde(tag = "kind", rename_all = "snake_case")]
 enum Subject<'a> {
-    /// `failed_attempts` are those of the subscriber that then published it.
+    /// `failed_attempts` are those of the subscriber that then published it. A redrive's own row shows those before it.
     Event {
         event: &'a Event,
         failed_attempts: u32,
+        is_redriven: bool,
+    },
+    Act {
+        act: &'a LetterAct,
     },
     /// A delivery that has not succeeded.
     Delivery {
@@ -102,20 +107,44 @@ pub(super) fn draw(page: &TimelinePage) -> Timeline<'_> {
         let earliest = cause.and_then(|cause| times.get(cause).copied());
         times.push(event.offset_ms.max(earliest.unwrap_or(i64::MIN)));
     }
+    let mut acts = acts(page, &row_of);
+    for (row, offset_ms) in &acts {
+        let earliest = row.cause.map_or(i64::MIN, |cause| times[cause]);
+        times.push(earliest.max(*offset_ms));
+    }
     if !waiting.is_empty() {
         times.push(times.iter().copied().fold(page.flow.age_ms, i64::max));
     }
     let Scale { positions, ticks, cuts } = Scale::of(&times);
+    for ((row, _), x) in acts.iter_mut().zip(&positions[groups.len()..]) {
+        row.x = *x;
+    }
 
     let published = groups.iter().zip(causes).zip(positions).map(|((group, cause), x)| {
         let (event, count) = (&events[group[0]], group.len());
         let deliveries = cause_of(event).filter(|_| count == 1).into_iter().flat_map(|cause| &cause.deliveries);
         let own = deliveries.filter(|tried| tried.service == event.service && tried.subscriber == event.handler);
         let failed_attempts = own.map(|delivery| delivery.failed_attempts).sum();
-        Row { service: &event.service, subject: Subject::Event { event, failed_attempts }, count, x, cause }
+        let mut redrives = page.redrives.iter().filter(|act| Some(act.event_id) == event.caused_by);
+        let is_redriven = redrives.any(|act| act.service == event.service && act.subscriber == event.handler);
+        Row { service: &event.service, subject: Subject::Event { event, failed_attempts, is_redriven }, count, x, cause }
     });
-    let (lanes, rows) = into_lanes(published.chain(waiting).collect(), &page.lanes);
+    let rows = published.chain(acts.into_iter().map(|(row, _)| row)).chain(waiting).collect();
+    let (lanes, rows) = into_lanes(rows, &page.lanes);
     Timeline { lanes, rows, ticks, cuts, groups }
+}
+
+/// The rows of redrives and discards, each with its time since the flow's start. Their positions are still to be set.
+fn acts<'a>(page: &'a TimelinePage, row_of: &HashMap<Uuid, usize>) -> Vec<(Row<'a>, i64)> {
+    let acts = Vec::from_iter(page.redrives.iter().chain(&page.discards));
+    let row = |group: Vec<usize>| {
+        let act = acts[group[0]];
+        let cause = row_of.get(&act.event_id).copied();
+        let row = Row { service: &act.service, subject: Subject::Act { act }, count: group.len(), x: 0.0, cause };
+        (row, act.at.0.unix_millis() - page.flow.started_at.0.unix_millis())
+    };
+    let groups = fold_alike(acts.iter().map(|act| Some((&act.service, &act.subscriber, &act.outcome, &act.who))));
+    groups.into_iter().map(row).collect()
 }
 
 /// The rows that reach to the present: deliveries that have not succeeded, and open steps.

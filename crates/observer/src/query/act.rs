@@ -5,7 +5,6 @@ mod selection;
 mod wish;
 
 use async_trait::async_trait;
-use control::act::TEXT_CHARS_MAX;
 use flows::operator::{Batch, OfferError, Services, Target};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use serde::de::DeserializeOwned;
@@ -54,11 +53,7 @@ impl Observer {
     /// When the caller is not an operator, gives no reason, or the preview has expired.
     pub fn apply_acts(&self, caller: &Caller, id: Uuid, request: &ActConfirmation) -> Result<ActOperation, Error> {
         caller.require_operator()?;
-        let reason = request.reason.trim();
-        if reason.is_empty() || reason.chars().count() > TEXT_CHARS_MAX {
-            let problem = format!("say why in at most {TEXT_CHARS_MAX} characters, for the record in the flow");
-            return Err(Error::invalid("reason", problem));
-        }
+        let reason = super::reason::required(&request.reason)?;
         if let Some(confirmed) = self.previews.begin(id, &caller.name, reason)? {
             let acts = confirmed.batch.acts.iter().filter(|act| act.is_pending()).count();
             tracing::info!(operation_id = %id, acts, who = caller.name, "started to apply acts");

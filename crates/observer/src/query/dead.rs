@@ -1,4 +1,4 @@
-//! Lists, redrives and discards dead letters through the control endpoints of the services that store them.
+//! Lists and shows dead letters through the control endpoints of the services that store them.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -7,23 +7,24 @@ use std::time::Duration;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use control::dead::LIMIT_MAX;
+use control::history::Subject;
+use control::subscriber::{PAUSED, Pause};
 use futures_util::future::join_all;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
+use sha2::{Digest, Sha256};
 use tokio::time::timeout;
 use uuid::Uuid;
 
 use super::filter::{DeadFilter, service_name};
+use super::history::masked_act;
 use super::mask::Mask;
 use crate::access::Caller;
 use crate::client::ControlError;
 use crate::error::Error;
 use crate::state::Observer;
-use crate::view::{
-    Action, ActionRequest, Attempt, DeadGroup, DeadLetter, DeadLetterDetail, DeadLetters, MoreDead, Operation, Preview,
-    PreviewRequest, Unavailable,
-};
+use crate::view::{Attempt, DeadGroup, DeadLetter, DeadLetterDetail, DeadLetters, MoreDead, Unavailable};
 
 /// One frozen service must not hold up the list of the others for long.
 const LIST_TIMEOUT: Duration = Duration::from_secs(2);
@@ -31,9 +32,9 @@ const PLACE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The reply to `dead.list`.
 #[derive(Deserialize)]
-struct Page {
-    letters: Vec<DeadLetter>,
-    next_cursor: Option<i64>,
+pub(super) struct Page {
+    pub(super) letters: Vec<DeadLetter>,
+    pub(super) next_cursor: Option<i64>,
 }
 
 /// The reply to `dead.show`.
@@ -57,7 +58,7 @@ struct StoredAttempt {
 }
 
 impl Observer {
-    /// The dead and parked deliveries that match, grouped by error.
+    /// The dead and parked deliveries that match, or the discarded ones, grouped by error.
     ///
     /// # Errors
     /// When NATS is down. A service that does not answer is named in the result.
@@ -65,30 +66,39 @@ impl Observer {
         self.require_nats()?;
         let subscribing = self.services().services.into_iter().filter(|service| !service.subscribers.is_empty());
         let services = filter.service.clone().map_or_else(|| subscribing.map(|it| it.name).collect(), |one| vec![one]);
-        let flow = match &filter.flow {
-            Some(name) => Some(self.flow_named(name).await?),
-            None => None,
-        };
-        let flows = match flow {
-            Some(flow) => self.store.header_flows(flow).await?.into_iter().map(Some).collect(),
-            None => vec![None],
-        };
-        let asked: Vec<_> =
-            services.iter().map(|it| timeout(LIST_TIMEOUT, self.dead_page(it, &flows, flow, filter))).collect();
-        let pages = join_all(asked).await;
-        let (mut letters, mut more, mut unavailable) = (Vec::new(), Vec::new(), Vec::new());
+        let (flow, flows) = self.flow_filter(filter.flow.as_deref()).await?;
+        let pages = services.iter().map(|it| timeout(LIST_TIMEOUT, self.dead_page(it, &flows, flow, filter)));
+        let pages = join_all(Vec::from_iter(pages)).await;
+        let mut dead = DeadLetters { groups: Vec::new(), total: 0, more: Vec::new(), unavailable: Vec::new() };
+        let mut listed = Vec::new();
         for (service, page) in services.iter().cloned().zip(pages) {
-            match page {
-                Ok(Ok(page)) => {
-                    letters.extend(page.letters.into_iter().map(|letter| (service.clone(), letter)));
-                    more.extend(page.next_cursor.map(|cursor| MoreDead { service, cursor }));
+            match page.unwrap_or_else(|_| Err(Error::Unavailable(format!("{service} does not answer")))) {
+                Ok(Page { letters, next_cursor }) => {
+                    if let Some(cursor) = next_cursor {
+                        dead.more.push(MoreDead { service: service.clone(), cursor });
+                    }
+                    listed.push((service, letters));
                 }
-                Ok(Err(error)) => unavailable.push(Unavailable { service, error: error.to_string() }),
-                Err(_) => unavailable.push(Unavailable { error: format!("{service} does not answer"), service }),
+                Err(error) => dead.unavailable.push(Unavailable { service, error: error.to_string() }),
             }
         }
-        let mask = self.mask_of(caller, letters.iter().filter_map(|(_, letter)| letter.flow_id).collect()).await?;
-        Ok(DeadLetters { total: letters.len() as u64, groups: groups(letters, &mask), more, unavailable })
+        listed.retain(|(_, letters)| !letters.is_empty());
+        let pauses = join_all(Vec::from_iter(listed.iter().map(|(service, _)| self.pauses(service)))).await;
+        let in_flows = listed.iter().flat_map(|(_, letters)| letters).filter_map(|letter| letter.flow_id).collect();
+        let mask = self.mask_of(caller, in_flows).await?;
+        for ((service, letters), pauses) in listed.into_iter().zip(pauses) {
+            dead.total += letters.len() as u64;
+            dead.groups.extend(groups(&service, letters, &pauses.unwrap_or_default(), &mask));
+        }
+        dead.groups.sort_by_key(|group| Reverse(group.letters.len()));
+        Ok(dead)
+    }
+
+    /// The flow that a filter names, and the flows that the headers of its events name. `None` stands for any.
+    pub(super) async fn flow_filter(&self, name: Option<&str>) -> Result<(Option<Uuid>, Vec<Option<Uuid>>), Error> {
+        let Some(name) = name else { return Ok((None, vec![None])) };
+        let flow = self.flow_named(name).await?;
+        Ok((Some(flow), self.store.header_flows(flow).await?.into_iter().map(Some).collect()))
     }
 
     /// One service's dead letters, newest first. It knows them by the flows of their headers, and `None` stands for any.
@@ -101,7 +111,8 @@ impl Observer {
     ) -> Result<Page, Error> {
         let mut all = Page { letters: Vec::new(), next_cursor: None };
         for flow in flows {
-            let wanted = json!({ "subscriber": filter.subscriber, "flow": flow });
+            let state = (filter.discarded == Some(true)).then_some("discarded");
+            let wanted = json!({ "subscriber": filter.subscriber, "flow": flow, "state": state });
             let request = json!({ "filter": wanted, "limit": LIMIT_MAX, "cursor": filter.cursor });
             let page: Page = self.ask(service, "dead.list", &request).await?;
             all.letters.extend(page.letters);
@@ -113,7 +124,7 @@ impl Observer {
     }
 
     /// Gives dead letters the flows that their events belong to. They can be listed while the observer's database is down.
-    async fn place(&self, letters: &mut [DeadLetter]) {
+    pub(super) async fn place(&self, letters: &mut [DeadLetter]) {
         let events: Vec<Uuid> = letters.iter().map(|letter| letter.event_id).collect();
         let moved =
             timeout(PLACE_TIMEOUT, self.store.moved(&events)).await.ok().and_then(Result::ok).unwrap_or_default();
@@ -122,7 +133,7 @@ impl Observer {
         }
     }
 
-    /// A dead letter with its attempts and its message.
+    /// A dead letter with its attempts, its message and its acts. One that was redriven has only the last two.
     ///
     /// # Errors
     /// When there is none of this number, or its service does not answer.
@@ -136,7 +147,19 @@ impl Observer {
         service: &str,
         id: i64,
     ) -> Result<(DeadLetterDetail, Option<String>), Error> {
-        let mut shown: Shown = self.ask(service, "dead.show", &json!({ "id": id })).await?;
+        let shown = self.ask::<Shown>(service, "dead.show", &json!({ "id": id })).await;
+        if let Err(error @ Error::Unavailable(_)) = shown {
+            return Err(error);
+        }
+        // The history is read second, so that it has the redrive of a dead letter that is gone.
+        let (history, pauses) = tokio::join!(self.history(service, Subject::Letter(id)), self.pauses(service));
+        let mut acts = history?.unwrap_or_default();
+        acts.reverse();
+        let mut shown = match shown {
+            Ok(shown) => shown,
+            Err(error) => return Ok((self.former_letter(caller, id, acts).await?.ok_or(error)?, None)),
+        };
+        let pause = pauses.unwrap_or_default().remove(&shown.letter.subscriber);
         self.place(std::slice::from_mut(&mut shown.letter)).await;
         let body = STANDARD.decode(&shown.payload_base64).unwrap_or_default();
         let mut mask = self.mask_of(caller, shown.letter.flow_id.into_iter().collect()).await?;
@@ -145,60 +168,17 @@ impl Observer {
         let stack = shown.history.last().and_then(|last| last.stack.as_deref()).map(|stack| mask.text(stack));
         let detail = DeadLetterDetail {
             service: service.to_owned(),
-            letter: masked(shown.letter, &mask),
+            letter: shown_letter(shown.letter, pause.as_ref(), &mask),
             attempts: shown.history.into_iter().map(attempt).collect(),
             headers: shown.headers.iter().map(|(name, value)| mask.header(name, value)).collect(),
             body: mask.body(&body),
             behind_count: shown.behind_count,
             can_be_redriven: shown.can_be_redriven,
             masked: mask.is_active(),
+            paused: pause.is_some(),
+            acts: acts.into_iter().map(|act| masked_act(act, &mask)).collect(),
         };
         Ok((detail, stack))
-    }
-
-    /// Asks a service what an action would do.
-    ///
-    /// # Errors
-    /// When the caller is not an operator, or the service refuses or does not answer.
-    pub async fn preview(&self, caller: &Caller, request: &PreviewRequest) -> Result<Preview, Error> {
-        caller.require_operator()?;
-        if request.ids.is_empty() {
-            return Err(Error::invalid("ids", "name at least one dead letter"));
-        }
-        let question = json!({ "action": request.action, "filter": { "ids": request.ids } });
-        self.ask(&request.service, "dead.preview", &question).await
-    }
-
-    /// Asks a service to start the action that it previewed.
-    ///
-    /// # Errors
-    /// When the caller is not an operator, gives no reason, or the service refuses or does not answer.
-    pub async fn act(&self, caller: &Caller, action: Action, request: &ActionRequest) -> Result<Operation, Error> {
-        caller.require_operator()?;
-        let ActionRequest { service, token, reason } = request;
-        if reason.trim().is_empty() {
-            return Err(Error::invalid("reason", "say why, for the service's record"));
-        }
-        let endpoint = match action {
-            Action::Redrive => "dead.redrive",
-            Action::Discard => "dead.discard",
-        };
-        // The id follows from the token, so a form that is sent twice starts one operation.
-        let operation_id = envelope::ids::derive_named(*token, "observer", endpoint);
-        let order =
-            json!({ "token": token, "operation_id": operation_id, "reason": reason.trim(), "who": caller.name });
-        let operation: Operation = self.ask(service, endpoint, &order).await?;
-        tracing::info!(service, endpoint, %operation_id, who = caller.name, "started an operation");
-        Ok(operation)
-    }
-
-    /// The progress of an operation.
-    ///
-    /// # Errors
-    /// When the caller is not an operator, there is no such operation, or the service does not answer.
-    pub async fn operation(&self, caller: &Caller, service: &str, id: Uuid) -> Result<Operation, Error> {
-        caller.require_operator()?;
-        self.ask(service, "operation.show", &json!({ "operation_id": id })).await
     }
 
     pub(super) fn require_nats(&self) -> Result<(), Error> {
@@ -226,20 +206,44 @@ impl Observer {
     }
 }
 
-fn masked(letter: DeadLetter, mask: &Mask) -> DeadLetter {
-    DeadLetter { key: mask.text(&letter.key), error: mask.text(&letter.error), ..letter }
+/// Masks a dead letter. A service stores one that waits for a pause like any other that it retries by itself.
+fn shown_letter(mut letter: DeadLetter, pause: Option<&Pause>, mask: &Mask) -> DeadLetter {
+    let waits = letter.state == "parked" && !flows::is_dead_letter(&letter.state, &letter.reason);
+    if let Some(pause) = pause.filter(|_| waits) {
+        PAUSED.clone_into(&mut letter.reason);
+        letter.error = pause.to_string();
+    }
+    DeadLetter {
+        key: mask.text(&letter.key),
+        error: mask.text(&letter.error),
+        discarded_by: letter.discarded_by.as_deref().map(|who| mask.text(who)),
+        discard_reason: letter.discard_reason.as_deref().map(|reason| mask.text(reason)),
+        ..letter
+    }
 }
 
-fn groups(letters: Vec<(String, DeadLetter)>, mask: &Mask) -> Vec<DeadGroup> {
+/// Equal for errors that differ only in numbers and ids. It fits into an address, and shows nothing personal there.
+pub(super) fn digest(error: &str) -> String {
+    let hash = Sha256::digest(flows::signature(error));
+    format!("{:016x}", u64::from_be_bytes(std::array::from_fn(|index| hash[index])))
+}
+
+fn groups(service: &str, letters: Vec<DeadLetter>, pauses: &BTreeMap<String, Pause>, mask: &Mask) -> Vec<DeadGroup> {
     let mut groups: BTreeMap<_, Vec<DeadLetter>> = BTreeMap::new();
-    for (service, letter) in letters {
-        let letter = masked(letter, mask);
-        let signature = (service, letter.subscriber.clone(), letter.reason.clone(), flows::signature(&letter.error));
+    for letter in letters {
+        let pause = pauses.get(&letter.subscriber);
+        let letter = shown_letter(letter, pause, mask);
+        let signature = (letter.subscriber.clone(), letter.reason.clone(), flows::signature(&letter.error));
         groups.entry(signature).or_default().push(letter);
     }
-    let group =
-        |((service, subscriber, reason, error), letters)| DeadGroup { service, subscriber, reason, error, letters };
-    let mut groups: Vec<DeadGroup> = groups.into_iter().map(group).collect();
-    groups.sort_by_key(|group| Reverse(group.letters.len()));
-    groups
+    let group = |((subscriber, reason, error), letters): ((String, String, String), _)| DeadGroup {
+        service: service.to_owned(),
+        paused: pauses.contains_key(&subscriber),
+        digest: digest(&error),
+        subscriber,
+        reason,
+        error,
+        letters,
+    };
+    groups.into_iter().map(group).collect()
 }

@@ -2,48 +2,96 @@
 
 use std::time::Duration;
 
+use contracts::catalogue::ServiceEntry;
+use control::dead::Page;
 use control::endpoint::Endpoint;
 use control::explain::{ExplainReply, Redrive};
+use control::history::Subject;
 use flows::{BlockedDelivery, Delivered, TimelineEvent};
-use futures_util::future::join_all;
+use futures_util::future::{join_all, try_join_all};
 use serde_json::json;
 use uuid::Uuid;
 
+use super::history::{masked_act, of_discarded, of_redrive};
 use super::mask::Mask;
-use crate::access::Caller;
+use crate::error::Error;
 use crate::state::{Model, Observer};
-use crate::view::{self, Time};
+use crate::view::LetterAct;
 
 /// The events that one request asks a service about.
 const ASKED_MAX: usize = 200;
+/// The discarded deliveries of one service that are looked up.
+const DISCARDS_MAX: usize = 20;
 
-/// The reports of the running services, unmasked. Each entry has its service.
+/// The reports of the running services, unmasked.
 #[derive(Default)]
 pub(super) struct Deliveries {
+    /// Each with its service.
     pub(super) states: Vec<(String, Delivered)>,
     pub(super) blocked: Vec<BlockedDelivery>,
-    pub(super) redrives: Vec<(String, Redrive)>,
+    /// The redrives and discards, oldest first.
+    pub(super) acts: Vec<LetterAct>,
+    /// The services whose acts are only remembered.
+    pub(super) unanswered: Vec<String>,
 }
 
 impl Observer {
     /// `timeout` applies to each request.
-    pub(super) async fn deliveries(&self, shown: &[&TimelineEvent], model: &Model, timeout: Duration) -> Deliveries {
-        let mut answers = Vec::new();
-        for entry in self.answering(model) {
-            let consumed =
-                shown.iter().filter(|event| entry.reactions.iter().any(|it| it.on == event.qualified_name()));
-            let events: Vec<Uuid> = consumed.map(|event| event.occurrence_id).collect();
-            answers.push(async move { (&entry.service, self.explain_all(&entry.service, &events, timeout).await) });
-        }
+    pub(super) async fn deliveries(
+        &self,
+        flow_id: Uuid,
+        shown: &[&TimelineEvent],
+        model: &Model,
+        timeout: Duration,
+    ) -> Deliveries {
+        let services = model.declarations.services.iter();
+        let asked = Vec::from_iter(services.map(|entry| self.deliveries_of(entry, flow_id, shown, timeout)));
         let mut all = Deliveries::default();
-        for (service, replies) in join_all(answers).await {
-            replies.into_iter().flatten().for_each(|reply| all.add(service, reply));
+        for own in join_all(asked).await {
+            all.states.extend(own.states);
+            all.blocked.extend(own.blocked);
+            all.acts.extend(own.acts);
+            all.unanswered.extend(own.unanswered);
         }
-        all.redrives.sort_by_key(|(_, redrive)| redrive.at);
+        all.acts.sort_by_key(|act| act.at);
         all
     }
 
+    async fn deliveries_of(
+        &self,
+        entry: &ServiceEntry,
+        flow_id: Uuid,
+        shown: &[&TimelineEvent],
+        timeout: Duration,
+    ) -> Deliveries {
+        let service = entry.service.as_str();
+        let consumed = shown.iter().filter(|event| entry.reactions.iter().any(|it| it.on == event.qualified_name()));
+        let events: Vec<Uuid> = consumed.map(|event| event.occurrence_id).collect();
+        let mut own = Deliveries::default();
+        if events.is_empty() {
+            return own;
+        }
+        let mut acts = None;
+        if let Some(replies) = self.explain_all(service, &events, timeout).await {
+            for reply in replies {
+                own.add(service, reply);
+            }
+            acts = tokio::time::timeout(timeout, self.acts(service, events, &own)).await.ok().and_then(Result::ok);
+        }
+        if let Some(acts) = acts {
+            self.remembered.set(flow_id, service, &acts);
+            own.acts = acts;
+        } else {
+            own.acts = self.remembered.get(flow_id, service);
+            own.unanswered.push(service.to_owned());
+        }
+        own
+    }
+
     async fn explain_all(&self, service: &str, events: &[Uuid], timeout: Duration) -> Option<Vec<ExplainReply>> {
+        if self.heartbeats.is_down(service) {
+            return None;
+        }
         let mut replies = Vec::new();
         for some in events.chunks(ASKED_MAX) {
             let request = json!({ "events": some });
@@ -51,6 +99,28 @@ impl Observer {
             replies.push(tokio::time::timeout(timeout, reply).await.ok()?.ok()?);
         }
         Some(replies)
+    }
+
+    /// Completes what `explain` has said. It names no dead letter and no discard, and without a database no redrive.
+    async fn acts(&self, service: &str, events: Vec<Uuid>, explained: &Deliveries) -> Result<Vec<LetterAct>, Error> {
+        let mut acts = explained.acts.clone();
+        if (!acts.is_empty() || self.heartbeats.lacks_database(service))
+            && let Some(mut history) = self.history(service, Subject::Events(events)).await?
+        {
+            // A delivery that only followed a dead letter has no failed attempt.
+            history.retain(|act| ["redriven", "failed"].contains(&&*act.outcome) && act.failed_attempts != Some(0));
+            acts = history;
+        }
+        let discarded = explained.states.iter().filter(|(_, delivery)| delivery.state == "discarded");
+        let asked = Vec::from_iter(discarded.take(DISCARDS_MAX).map(|(_, delivery)| self.discard_of(service, delivery)));
+        acts.extend(try_join_all(asked).await?.into_iter().flatten());
+        Ok(acts)
+    }
+
+    async fn discard_of(&self, service: &str, delivery: &Delivered) -> Result<Option<LetterAct>, Error> {
+        let filter = json!({ "state": "discarded", "event_id": delivery.event_id, "subscriber": delivery.subscriber });
+        let mut page: Page = self.ask(service, Endpoint::DeadList.name(), &json!({ "filter": filter })).await?;
+        Ok(page.letters.pop().and_then(|letter| of_discarded(service, letter)))
     }
 }
 
@@ -65,28 +135,15 @@ impl Deliveries {
             self.states.push((service.to_owned(), delivery));
         }
         self.blocked.extend(blocked.into_iter().map(|blocked| BlockedDelivery::new(service, blocked)));
-        self.redrives.extend(redrives.into_iter().map(|redrive| (service.to_owned(), redrive)));
+        self.acts.extend(redrives.into_iter().map(|redrive| of_redrive(service, redrive)));
     }
 }
 
-pub(super) fn shown_redrives(
-    redrives: Vec<(String, Redrive)>,
-    events: &[TimelineEvent],
-    caller: &Caller,
-    mask: &Mask,
-) -> Vec<view::Redrive> {
-    let shown = |(service, redrive): (String, Redrive)| {
-        Some(view::Redrive {
-            service,
-            event_id: events.iter().find(|event| event.occurrence_id == redrive.event_id)?.id,
-            subscriber: redrive.subscriber,
-            failed_attempts: redrive.attempts.map(i32::unsigned_abs),
-            error: redrive.error.map(|error| mask.text(&error)),
-            outcome: redrive.outcome,
-            at: Time(redrive.at),
-            who: caller.is_operator().then_some(redrive.who),
-            reason: caller.is_operator().then_some(redrive.because),
-        })
+/// The discards and the redrives, each with the id that the timeline has for its event.
+pub(super) fn shown_acts(acts: Vec<LetterAct>, events: &[TimelineEvent], mask: &Mask) -> (Vec<LetterAct>, Vec<LetterAct>) {
+    let shown = |act: LetterAct| {
+        let event_id = events.iter().find(|event| event.occurrence_id == act.event_id)?.id;
+        Some(LetterAct { event_id, ..masked_act(act, mask) })
     };
-    redrives.into_iter().filter_map(shown).collect()
+    acts.into_iter().filter_map(shown).partition(|act| act.outcome == "discarded")
 }

@@ -9,6 +9,7 @@ use utoipa::IntoParams;
 use crate::clock;
 use crate::error::Error;
 use crate::store::{Category, ListPosition};
+use crate::view::FlowRow;
 
 const LIMIT_MAX: u16 = 200;
 
@@ -60,11 +61,28 @@ pub struct DeadFilter {
     /// The flow, by its id or by the key that it started from.
     #[param(value_type = Option<String>)]
     pub(super) flow: Option<String>,
+    /// Whether to list the discarded ones, in place of those that wait.
+    pub(super) discarded: Option<bool>,
     /// Continues the list of `service`.
     pub(super) cursor: Option<i64>,
 }
 
 impl FlowFilter {
+    pub(crate) const PARAMETERS: &[&str] = &[
+        "state",
+        "kind",
+        "cause",
+        "service",
+        "type",
+        "context",
+        "started_by",
+        "anomalous",
+        "since",
+        "until",
+        "limit",
+        "cursor",
+    ];
+
     /// Reads a query string.
     ///
     /// # Errors
@@ -96,12 +114,7 @@ impl FlowFilter {
                     let unusable = || Error::invalid(&name, format!("{value:?} is not a number from 1 to {LIMIT_MAX}"));
                     filter.limit = Some(limit.ok_or_else(unusable)?);
                 }
-                _ => {
-                    return Err(unknown(
-                        &name,
-                        "state, kind, cause, service, type, context, started_by, anomalous, since, until, limit, cursor",
-                    ));
-                }
+                _ => return Err(unknown(&name, &Self::PARAMETERS.join(", "))),
             }
         }
         Ok(filter)
@@ -125,6 +138,8 @@ impl FlowFilter {
 }
 
 impl DeadFilter {
+    pub(crate) const PARAMETERS: &[&str] = &["service", "subscriber", "flow", "discarded", "cursor"];
+
     /// Reads a query string.
     ///
     /// # Errors
@@ -137,7 +152,8 @@ impl DeadFilter {
                 "subscriber" => filter.subscriber = Some(value),
                 "flow" => filter.flow = Some(value),
                 "cursor" => filter.cursor = Some(value.parse().map_err(|_| bad_cursor(&value))?),
-                _ => return Err(unknown(&name, "service, subscriber, flow, cursor")),
+                "discarded" => filter.discarded = Some(parse(&name, &value)?),
+                _ => return Err(unknown(&name, &Self::PARAMETERS.join(", "))),
             }
         }
         if filter.cursor.is_some() && filter.service.is_none() {
@@ -173,6 +189,12 @@ fn context_pair(text: &str) -> Result<String, Error> {
 
 pub(super) fn cursor(position: ListPosition) -> String {
     format!("{}_{}", position.started_at.unix_millis(), position.flow_id.simple())
+}
+
+/// The cursor of a page that begins with this flow.
+pub(crate) fn cursor_at(flow: &FlowRow) -> String {
+    let flow_id = uuid::Uuid::from_u128(flow.flow_id.as_u128().saturating_add(1));
+    cursor(ListPosition { started_at: flow.started_at.0, flow_id })
 }
 
 fn position(cursor: &str) -> Option<ListPosition> {

@@ -4,14 +4,13 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use control::act::Record;
-use control::explain::Redrive;
 use control::saga::SagaState;
 use envelope::Timestamp;
 use flows::acts::Recorded;
 use flows::{Delivered, Timeline, TimelineEvent, Waits, display_name};
 use uuid::Uuid;
 
-use super::deliveries::{Deliveries, shown_redrives};
+use super::deliveries::{Deliveries, shown_acts};
 use super::list::{not_found, row};
 use super::mask::{Mask, without_key};
 use super::paging::Paging;
@@ -22,10 +21,12 @@ use crate::clock;
 use crate::error::Error;
 use crate::state::{Model, Observer};
 use crate::store::{Derived, Explanation, FlowRecord, MessagePage, Row};
-use crate::view::{self, Delivery, Event, ExpectedStep, FailedDelivery, RecordedAct, Time, TimelinePage};
+use crate::view::{self, Delivery, Event, ExpectedStep, FailedDelivery, Freshness, LetterAct, RecordedAct, Time, TimelinePage};
 
 /// How long a page waits for a service.
 const ASK_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long a capture waits for NATS.
+const OUTAGE_SECONDS: u32 = 3;
 /// For people, a flow of up to this many events is one page, so that its like events fold into whole counts.
 const UNPAGED_MAX: u64 = 500;
 /// The messages on a page of a longer one, unless the address has a `limit`.
@@ -50,8 +51,8 @@ struct Reports {
     /// Each with its service.
     deliveries: Vec<(String, Delivered)>,
     blocked: Vec<view::BlockedDelivery>,
-    /// Each with its service.
-    redrives: Vec<(String, Redrive)>,
+    letter_acts: Vec<LetterAct>,
+    unanswered: Vec<String>,
     /// Each with its service.
     sagas: Vec<(String, SagaState)>,
     failed: Vec<FailedDelivery>,
@@ -93,7 +94,7 @@ impl Observer {
         let mut mask = self.mask_of(caller, relations.flows().into_iter().chain([flow_id]).collect()).await?;
         let related = fold(&mut page, flow_id, &model, now);
         let shown = on_page(&related, &page);
-        let Reports { waits, deliveries, blocked, redrives, sagas, failed, uncounted } =
+        let Reports { waits, deliveries, blocked, letter_acts, unanswered, sagas, failed, uncounted } =
             self.reports(&flow.timeline, read_to, &related, &shown, &model).await?;
         // An error, also that in an anomaly, may quote a personal value of a saga's state.
         sagas.iter().for_each(|(_, saga)| mask.learn(saga.state.as_bytes()));
@@ -106,6 +107,7 @@ impl Observer {
         let context = Context { timeline: &timeline, related: &related, page, model, mask, deliveries, version };
         let events: Vec<Event> = shown.iter().map(|event| context.event(event)).collect();
         let expected: Vec<ExpectedStep> = timeline.expected.iter().map(expected_step).collect();
+        let (discards, redrives) = shown_acts(letter_acts, &related, mask);
         Ok(TimelinePage {
             status,
             flow: row(record, mask, now),
@@ -125,7 +127,9 @@ impl Observer {
             has_unmatched_parts,
             failed: failed.into_iter().map(|failed| masked(failed, mask)).collect(),
             blocked,
-            redrives: shown_redrives(redrives, &related, caller, mask),
+            redrives,
+            discards,
+            unanswered,
             uncounted,
             sagas: sagas.into_iter().map(|(service, state)| sagas::shown(service, state, mask)).collect(),
             previous_cursor: page.previous.map(|at| at.to_string()),
@@ -143,9 +147,9 @@ impl Observer {
         shown: &[&TimelineEvent],
         model: &Model,
     ) -> Result<Reports, Error> {
-        let (waits, Deliveries { states, blocked, redrives }, sagas, dead_letters) = tokio::join!(
+        let (waits, Deliveries { states, blocked, acts, unanswered }, sagas, dead_letters) = tokio::join!(
             self.waits(std::slice::from_ref(timeline), read_to, model, ASK_TIMEOUT),
-            self.deliveries(shown, model, ASK_TIMEOUT),
+            self.deliveries(timeline.flow_id, shown, model, ASK_TIMEOUT),
             self.saga_states(related, model, ASK_TIMEOUT),
             self.failed(timeline, model, ASK_TIMEOUT)
         );
@@ -153,7 +157,7 @@ impl Observer {
         let (failed, uncounted) = dead_letters?;
         let moved = self.store.moved(&Vec::from_iter(blocked.iter().map(|it| it.blocked.blocker.event_id))).await?;
         let blocked = blocked.into_iter().map(|delivery| blocked_delivery(delivery, &moved)).collect();
-        Ok(Reports { waits, deliveries: states, blocked, redrives, sagas, failed, uncounted })
+        Ok(Reports { waits, deliveries: states, blocked, letter_acts: acts, unanswered, sagas, failed, uncounted })
     }
 
     /// The flow's id, and a file for `meshctl replay`. Personal fields hold pseudonyms for every role.
@@ -163,13 +167,31 @@ impl Observer {
     pub async fn capture(&self, name: &str) -> Result<(Uuid, Vec<u8>), Error> {
         let flow = self.store.flows(&[self.flow_named(name).await?]).await?.pop().ok_or_else(|| not_found(name))?;
         self.require_nats()?;
-        let _permit = self.captures.acquire().await;
+        let _permit = tokio::select! {
+            permit = self.captures.acquire() => permit,
+            error = self.outage() => return Err(error),
+        };
         // A key is found faster in the stream than an id is, but it may have started other flows too.
         let name = if self.flow_named(&flow.key).await.is_ok() { flow.key.clone() } else { flow.flow_id.to_string() };
-        match self.mesh.capture(&name, &self.model().declarations.personal_fields).await {
+        let model = self.model();
+        let captured = tokio::select! {
+            captured = self.mesh.capture(&name, &model.declarations.personal_fields) => captured,
+            error = self.outage() => return Err(error),
+        };
+        match captured {
             Ok(file) => Ok((flow.flow_id, file)),
             Err(error) => Err(Error::Unavailable(without_key(&format!("{error:#}"), &flow.key, flow.flow_id))),
         }
+    }
+
+    /// Waits until the stream has been unreadable for a while. A capture would wait it out, as the command does.
+    async fn outage(&self) -> Error {
+        let mut seconds_down = 0;
+        while seconds_down < OUTAGE_SECONDS {
+            tokio::time::sleep(Duration::from_secs(1)).await;
+            seconds_down = if self.status().state == Freshness::NatsDown { seconds_down + 1 } else { 0 };
+        }
+        Error::Unavailable("NATS is down".to_owned())
     }
 
     async fn page(&self, flow: &Derived, paging: &Paging, version: Version) -> Result<MessagePage, Error> {

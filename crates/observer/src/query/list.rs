@@ -12,11 +12,63 @@ use crate::access::Caller;
 use crate::clock;
 use crate::error::Error;
 use crate::state::Observer;
-use crate::store::{Counted, FlowRecord, ListPosition};
+use crate::store::{Counted, FlowRecord, ListPosition, Scope, Snapshot};
 use crate::view::{Choices, FlowList, FlowRow, Lookup, Match, Tally, Time};
 
 const PAGE: u16 = 50;
 const MATCHES_MAX: usize = 20;
+/// Counting reads an index entry for each flow, and a live page asks several times a second.
+const COUNTED_MAX: u32 = 100_000;
+
+/// The flows that match a filter, at one instant.
+pub(super) struct Listing<'a> {
+    snapshot: Snapshot,
+    filter: &'a FlowFilter,
+    /// All, also those that do not match.
+    categories: Vec<Counted>,
+    matching: Vec<i64>,
+    started_by: Option<Uuid>,
+    since: ListPosition,
+    until: ListPosition,
+}
+
+impl Listing<'_> {
+    /// The newest flows from the filter's cursor on.
+    pub(super) async fn page(&mut self, limit: usize) -> sqlx::Result<Vec<FlowRecord>> {
+        let Self { snapshot, filter, matching, .. } = self;
+        let since = self.since.started_at;
+        let before = filter.cursor.map_or(self.until, |cursor| cursor.min(self.until));
+        let limit = i64::try_from(limit).unwrap_or(i64::MAX);
+        match (self.started_by, filter.context.as_deref()) {
+            (Some(starter), context) => snapshot.page_started_by(starter, context, matching, since, before, limit).await,
+            (None, Some(pair)) => snapshot.page_in_context(pair, matching, since, before, limit).await,
+            (None, None) => snapshot.page(matching, since, before, limit).await,
+        }
+    }
+
+    async fn total(&mut self) -> sqlx::Result<Option<u64>> {
+        let FlowFilter { since, until, context, started_by, .. } = self.filter;
+        if since.is_none() && until.is_none() && context.is_none() && started_by.is_none() {
+            let matching = self.categories.iter().filter(|counted| self.filter.matches(&counted.category));
+            return Ok(Some(matching.map(|counted| counted.flows).sum()));
+        }
+        let scope = Scope { categories: &self.matching, started_by: self.started_by, context: context.as_deref() };
+        self.snapshot.count(scope, self.since..self.until, COUNTED_MAX).await
+    }
+
+    /// The number of flows before the filter's cursor, and the cursor of the page that ends there.
+    async fn newer(&mut self, limit: u16) -> sqlx::Result<(Option<u64>, Option<ListPosition>)> {
+        let Some(cursor) = self.filter.cursor else { return Ok((Some(0), None)) };
+        let context = self.filter.context.as_deref();
+        let scope = Scope { categories: &self.matching, started_by: self.started_by, context };
+        let range = cursor.max(self.since)..self.until;
+        let count = self.snapshot.count(scope, range.clone(), COUNTED_MAX).await?;
+        if count.is_none_or(|count| count <= u64::from(limit)) {
+            return Ok((count, None));
+        }
+        Ok((count, self.snapshot.position_after(scope, range, limit.into()).await?))
+    }
+}
 
 impl Observer {
     /// One page of the flows that match.
@@ -26,34 +78,34 @@ impl Observer {
     pub async fn flow_list(&self, caller: &Caller, filter: &FlowFilter) -> Result<FlowList, Error> {
         let status = self.status();
         let limit = filter.limit.unwrap_or(PAGE);
-        let (mut flows, categories) = self.matching(filter, usize::from(limit) + 1).await?;
-        let matching = || categories.iter().filter(|counted| filter.matches(&counted.category));
+        let mut listing = self.listing(filter).await?;
+        let mut flows = listing.page(usize::from(limit) + 1).await?;
+        let total = listing.total().await?;
+        let (newer, previous) = listing.newer(limit).await?;
+        let choices = choices(&listing.categories);
+        // Frees its connection before the rows take one.
+        drop(listing);
         let has_more = flows.len() > usize::from(limit);
         flows.truncate(usize::from(limit));
         let last = flows.last().filter(|_| has_more);
         let next_cursor =
             last.map(|last| cursor(ListPosition { started_at: last.started_at.into(), flow_id: last.flow_id }));
-        let is_counted =
-            filter.since.is_none() && filter.until.is_none() && filter.context.is_none() && filter.started_by.is_none();
         let tally =
             |it: &FlowRecord| Tally { answered: it.parts_answered.unsigned_abs(), total: it.parts.unsigned_abs() };
         let parts = flows.iter().filter(|flow| flow.parts > 0).map(|it| (it.flow_id.to_string(), tally(it))).collect();
         Ok(FlowList {
             status,
             flows: self.rows(caller, flows).await?,
-            total: is_counted.then(|| matching().map(|counted| counted.flows).sum()),
+            total,
+            newer,
+            previous_cursor: previous.map(cursor),
             next_cursor,
-            choices: choices(&categories),
+            choices,
             parts,
         })
     }
 
-    /// The newest flows that match, and all categories at the same instant.
-    pub(super) async fn matching(
-        &self,
-        filter: &FlowFilter,
-        limit: usize,
-    ) -> Result<(Vec<FlowRecord>, Vec<Counted>), Error> {
+    pub(super) async fn listing<'a>(&self, filter: &'a FlowFilter) -> Result<Listing<'a>, Error> {
         let now = clock::now();
         let started_by = match &filter.started_by {
             Some(name) => Some(self.flow_named(name).await?),
@@ -61,20 +113,14 @@ impl Observer {
         };
         let mut snapshot = self.store.snapshot().await?;
         let categories = snapshot.categories().await?;
-        let ids: Vec<i64> = categories.iter().filter(|it| filter.matches(&it.category)).map(|it| it.id).collect();
+        let matching = categories.iter().filter(|it| filter.matches(&it.category)).map(|it| it.id).collect();
         let since = filter.since.map_or(clock::at(i64::MIN), |since| since.before(now));
+        let since = ListPosition { started_at: since, flow_id: Uuid::nil() };
         let until = match filter.until {
             Some(until) => ListPosition { started_at: until.before(now), flow_id: Uuid::nil() },
             None => ListPosition { started_at: clock::at(i64::MAX), flow_id: Uuid::max() },
         };
-        let before = filter.cursor.map_or(until, |cursor| cursor.min(until));
-        let limit = i64::try_from(limit).unwrap_or(i64::MAX);
-        let flows = match (started_by, filter.context.as_deref()) {
-            (Some(starter), context) => snapshot.page_started_by(starter, context, &ids, since, before, limit).await?,
-            (None, Some(pair)) => snapshot.page_in_context(pair, &ids, since, before, limit).await?,
-            (None, None) => snapshot.page(&ids, since, before, limit).await?,
-        };
-        Ok((flows, categories))
+        Ok(Listing { snapshot, filter, categories, matching, started_by, since, until })
     }
 
     /// The id of the flow with this id or key, whether or not it is stored.

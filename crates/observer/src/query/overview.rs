@@ -30,7 +30,7 @@ impl Observer {
             count: by_state.get(state.as_str()).copied().unwrap_or_default(),
         };
         let kinds = sums(&categories, |category| Some((category.kind.clone(), category.state.clone()))).into_iter();
-        let services = self.services().services;
+        let services = self.services_with_pauses().await.services;
         Ok(Overview {
             status,
             total: by_state.values().sum(),

@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 
 use contracts::catalogue::ServiceEntry;
+use futures_util::future::join_all;
 
+use super::subscriber::shown_pause;
 use crate::heartbeats::{Beat, Heartbeats};
 use crate::state::{Model, Observer};
 use crate::view::{Instance, Service, Services, Subscriber, Time};
@@ -22,6 +24,25 @@ impl Observer {
             service(name, entry, &beats, is_down, &self.heartbeats)
         };
         Services { status: self.status(), services: beats.into_iter().map(describe).collect() }
+    }
+
+    /// The same with their pauses, which the running services are asked for.
+    pub async fn services_with_pauses(&self) -> Services {
+        let mut all = self.services();
+        let running = all.services.iter_mut().filter(|service| !service.instances.is_empty());
+        join_all(Vec::from_iter(running.map(|service| self.add_pauses(service)))).await;
+        all
+    }
+
+    async fn add_pauses(&self, service: &mut Service) {
+        if service.subscribers.is_empty() {
+            service.paused = Some(0);
+        } else if let Some(mut pauses) = self.pauses(&service.name).await {
+            service.paused = Some(pauses.len() as u64);
+            for subscriber in &mut service.subscribers {
+                subscriber.pause = pauses.remove(&subscriber.name).map(shown_pause);
+            }
+        }
     }
 
     /// The services that are running, or may be.
@@ -57,6 +78,7 @@ fn service(
         outbox_depth: outbox.map(|outbox| outbox.unsent),
         outbox_oldest_seconds: outbox.map(|outbox| outbox.oldest_seconds),
         dead_letters,
+        paused: None,
         instances,
         subscribers,
     }

@@ -1,5 +1,6 @@
 //! Presents what a flow waits for.
 
+use flows::diagnosis::Cause;
 use flows::{Diagnosis, Waits};
 
 use super::mask::Mask;
@@ -29,6 +30,7 @@ pub(super) fn why(Diagnosis { service, expect, cause, blocker, .. }: Diagnosis, 
         text: mask.text(&cause.text_behind(&service, blocker.as_ref())),
         subscriber: cause.subscriber().map(str::to_owned),
         error: cause.error().map(|error| mask.text(error)),
+        discarded: matches!(&cause, Cause::DeadLetter { state, .. } if state == "discarded"),
         needs_operator: cause.needs_a_person_behind(blocker.as_ref()),
         service,
         expect,

@@ -27,6 +27,7 @@ const EVENTS_PER_MS_OF_PAUSE: u64 = 4;
 pub(crate) struct Derived {
     /// Without bodies. Of a long flow it has the first and latest events, and those that decide its state.
     pub(crate) timeline: Timeline,
+    /// Without the records of operators' acts, as `meshctl flows` counts.
     pub(crate) event_count: u64,
     /// Whether it has parts that are too old to be matched.
     pub(crate) has_unmatched_parts: bool,
@@ -35,7 +36,8 @@ pub(crate) struct Derived {
 impl Derived {
     fn short(flow_id: Uuid, events: Vec<RecordedEvent>, kinds: &Kinds, now: Timestamp) -> Option<Self> {
         let timeline = Timeline::of(flow_id, events, kinds, now)?;
-        Some(Self { event_count: timeline.events.len() as u64, timeline, has_unmatched_parts: false })
+        let event_count = timeline.events.iter().filter(|event| !event.is_act()).count() as u64;
+        Some(Self { event_count, timeline, has_unmatched_parts: false })
     }
 }
 
@@ -173,10 +175,10 @@ impl Outlined {
         }
         sample.extend(starts);
         let Some(mut timeline) = self.outline.timeline(self.flow_id, sample, kinds, now) else { return Ok(None) };
-        let event_count = self.outline.event_count();
+        let all = self.outline.event_count();
         // A delivery of an event outside the sample may still move the flow.
-        timeline.unread = event_count.checked_sub(timeline.events.len() as u64).filter(|unread| *unread > 0);
-        Ok(Some(Derived { timeline, event_count, has_unmatched_parts }))
+        timeline.unread = all.checked_sub(timeline.events.len() as u64).filter(|unread| *unread > 0);
+        Ok(Some(Derived { timeline, event_count: all - self.outline.act_count(), has_unmatched_parts }))
     }
 
     async fn sample(&self, connection: &mut PgConnection) -> sqlx::Result<Vec<RecordedEvent>> {

@@ -116,6 +116,12 @@ impl Store {
         query.bind(event_id).fetch_optional(&self.pool).await
     }
 
+    /// One message of each of these events, as far as they are stored.
+    pub(crate) async fn events(&self, ids: &[Uuid]) -> sqlx::Result<Vec<Row>> {
+        let query = sqlx::query_as("select distinct on (event_id) * from observer.event where event_id = any ($1)");
+        query.bind(ids).fetch_all(&self.pool).await
+    }
+
     /// The flows that a key has started. For an id, that flow if it is stored.
     pub(crate) async fn started_with(&self, name: &str) -> sqlx::Result<Vec<Uuid>> {
         neighbours::started_with(&self.pool, name).await

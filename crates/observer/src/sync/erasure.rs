@@ -1,6 +1,7 @@
 //! Answers the requests of `meshctl erase`.
 
 use anyhow::Context;
+use control::errors::describe;
 use futures_util::StreamExt;
 use replay::erasure::{self, Answer, Call, OBSERVER, Search};
 
@@ -12,7 +13,7 @@ pub(super) async fn serve(observer: &Observer) -> anyhow::Result<()> {
     while let Some(request) = requests.next().await {
         let Some(inbox) = request.reply else { continue };
         let reply =
-            answer(observer, &request.payload).await.unwrap_or_else(|error| Answer::Error(format!("{error:#}")));
+            answer(observer, &request.payload).await.unwrap_or_else(|error| Answer::Error(describe(&*error)));
         nats.publish(inbox, serde_json::to_vec(&reply)?.into()).await?;
     }
     Ok(())
@@ -25,6 +26,7 @@ async fn answer(observer: &Observer, body: &[u8]) -> anyhow::Result<Answer> {
     if let (Some(order), None) = (&request.order, &next) {
         tracing::info!(erasure = %order.id, who = order.who, reason = order.reason, "an erasure was requested");
         observer.previews.erase(&request.query.flows);
+        observer.remembered.erase();
         let mut writer = observer.store.write().await?;
         writer.erase(&observer.model().kinds, &Vec::from_iter(request.query.flows.iter().copied())).await?;
         observer.announce(writer.commit().await?);

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
 use async_nats::Message;
+use control::errors::describe;
 use flows::index::{Query, Request, SUBJECT, Status};
 use futures_util::{StreamExt, TryStreamExt};
 use serde::Serialize;
@@ -71,7 +72,7 @@ fn success(content: impl Serialize) -> anyhow::Result<Vec<u8>> {
 }
 
 fn failure(error: &anyhow::Error) -> serde_json::Result<Vec<u8>> {
-    serde_json::to_vec(&Err::<(), _>(format!("{error:#}")))
+    serde_json::to_vec(&Err::<(), _>(describe(&**error)))
 }
 
 fn with_length(json: &[u8]) -> Vec<u8> {

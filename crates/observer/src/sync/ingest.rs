@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use control::errors::describe;
+
 use super::reader::{Batch, Continuity, Reader};
 use crate::clock;
 use crate::state::{Changed, Observer};
@@ -18,12 +20,13 @@ pub(super) async fn run(observer: Observer) {
     loop {
         let Err(error) = follow(&observer).await else { continue };
         let state = if error.is::<sqlx::Error>() { Freshness::DatabaseDown } else { Freshness::NatsDown };
-        let text = Some(format!("{error:#}"));
+        let text = describe(&*error);
         observer.update_status(|status| {
-            if status.error != text {
-                tracing::warn!("cannot follow the stream, and will keep trying: {error:#}");
+            if status.error.as_ref() != Some(&text) {
+                tracing::warn!("cannot follow the stream, and will keep trying: {text}");
             }
-            (status.state, status.error) = (state, text);
+            status.state = state;
+            status.error = Some(text);
         });
         tokio::time::sleep(RETRY_AFTER).await;
     }

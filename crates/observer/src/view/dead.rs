@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 use uuid::Uuid;
 
-use super::Header;
+use super::{Header, Time};
 
 /// The dead letters of the services, grouped by error.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, ToSchema)]
@@ -50,6 +50,10 @@ pub struct DeadGroup {
     pub reason: String,
     /// The error, with `#` for each word that has a digit.
     pub error: String,
+    /// Stands for the error in a [`GroupSelection`].
+    pub digest: String,
+    /// Whether the subscriber is paused, so that a redrive could not run.
+    pub paused: bool,
     /// The dead letters.
     pub letters: Vec<DeadLetter>,
 }
@@ -69,18 +73,24 @@ pub struct DeadLetter {
     pub key: String,
     /// The event's flow; null when its headers cannot be read.
     pub flow_id: Option<Uuid>,
-    /// `dead`, `parked` or `discarded`.
+    /// `dead`, `parked` or `discarded`. One that is gone after an operation is `redriven` or `settled`.
     pub state: String,
-    /// The reason, as a code.
+    /// The reason, as a code. It is `paused` while the delivery waits for its subscriber's resume.
     pub reason: String,
     /// The last error.
     #[serde(alias = "detail")]
     pub error: String,
     /// Attempts that failed.
     pub attempts: u32,
-    /// When it was dead-lettered, in RFC 3339.
+    /// When it was dead-lettered, or else when it went, in RFC 3339.
     #[serde(alias = "kept_at")]
     pub since: String,
+    /// When it was discarded, in RFC 3339.
+    pub discarded_at: Option<String>,
+    /// The operator who discarded it.
+    pub discarded_by: Option<String>,
+    /// That operator's reason.
+    pub discard_reason: Option<String>,
 }
 
 /// A dead letter with its attempts and its message.
@@ -102,6 +112,36 @@ pub struct DeadLetterDetail {
     pub can_be_redriven: bool,
     /// Whether personal values are masked for this caller.
     pub masked: bool,
+    /// Whether its subscriber is paused, so that a redrive could not run.
+    pub paused: bool,
+    /// Its redrives and discards, oldest first, as far as the service remembers them.
+    pub acts: Vec<LetterAct>,
+}
+
+/// An operator's redrive or discard of one dead letter.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, ToSchema)]
+#[non_exhaustive]
+pub struct LetterAct {
+    /// The service that had the dead letter.
+    pub service: String,
+    /// Its number in that service. A service of 0.5.0 does not report it for a redrive.
+    pub id: Option<i64>,
+    /// The subscriber.
+    pub subscriber: String,
+    /// The event, as the timeline names it.
+    pub event_id: Uuid,
+    /// The attempts that had failed before, if they are recorded.
+    pub failed_attempts: Option<u32>,
+    /// The error of the last of them.
+    pub error: Option<String>,
+    /// `redriven`, `discarded`, `failed`, `settled`, `waits`, `refused` or `unknown`.
+    pub outcome: String,
+    /// When it ended.
+    pub at: Time,
+    /// The operator.
+    pub who: String,
+    /// The operator's reason.
+    pub reason: String,
 }
 
 /// A failed attempt.
@@ -136,7 +176,24 @@ pub struct PreviewRequest {
     /// The action.
     pub action: Action,
     /// The numbers of the dead letters.
+    #[serde(default)]
     pub ids: Vec<i64>,
+    /// In place of `ids`: all of a group, also those that its list leaves out.
+    pub group: Option<GroupSelection>,
+}
+
+/// Names a [`DeadGroup`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct GroupSelection {
+    /// Its `subscriber`.
+    pub subscriber: String,
+    /// Its `reason`.
+    pub reason: String,
+    /// Its `digest`.
+    pub digest: String,
+    /// The flow that its list was filtered by.
+    pub flow: Option<String>,
 }
 
 /// The effect that an action would have.
@@ -146,8 +203,14 @@ pub struct Preview {
     pub service: String,
     /// The action.
     pub action: Action,
-    /// Stands for exactly this set for a few minutes; null when the set is empty.
+    /// Stands for exactly this set; null when the set is empty.
     pub token: Option<Uuid>,
+    /// How long the token is valid.
+    #[serde(default)]
+    pub valid_seconds: u32,
+    /// Those that were named, or found in the group.
+    #[serde(default)]
+    pub selected: u64,
     /// The size of the set.
     pub eligible: u64,
     /// Those in it that were not named, but share a key with one that was.
@@ -206,6 +269,22 @@ pub struct Operation {
     /// The first ones that did not succeed.
     #[serde(default, alias = "troubles")]
     pub failures: Vec<OperationFailure>,
+    /// The first 20 that are done. A service of 0.5.0 does not report them.
+    #[serde(skip_deserializing)]
+    pub members: Vec<OperationMember>,
+}
+
+/// A dead letter that an operation is done with.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, ToSchema)]
+pub struct OperationMember {
+    /// Its number.
+    pub id: i64,
+    /// As in `outcomes`.
+    pub outcome: String,
+    /// The flow of its event, if the observer has it.
+    pub flow_id: Option<Uuid>,
+    /// The key of that event.
+    pub key: Option<String>,
 }
 
 /// A dead letter that an operation did not clear.

@@ -6,7 +6,7 @@ use serde::Serialize;
 use utoipa::ToSchema;
 use uuid::Uuid;
 
-use super::{Header, RecordedAct, Related, Status, Time};
+use super::{Header, LetterAct, RecordedAct, Related, Status, Time};
 
 /// One page of flows, newest first, and how far those with parts have come.
 #[derive(Debug, Clone, PartialEq, Serialize, ToSchema)]
@@ -16,8 +16,12 @@ pub struct FlowList {
     pub status: Status,
     /// The flows.
     pub flows: Vec<FlowRow>,
-    /// Flows on all pages; null with a filter by time, context or starter, for which no count is kept.
+    /// Flows on all pages; null if more than 100,000 match a filter by time, context or starter.
     pub total: Option<u64>,
+    /// Flows on the pages before this one; null if there are more than 100,000.
+    pub newer: Option<u64>,
+    /// The `cursor` of the page before this one; null if that is the first page, or `newer` is null.
+    pub previous_cursor: Option<String>,
     /// The `cursor` of the next page.
     pub next_cursor: Option<String>,
     /// The values that the filters can take.
@@ -154,7 +158,7 @@ pub struct FlowRow {
     pub duration_ms: i64,
     /// From its first event until now.
     pub age_ms: i64,
-    /// Its events, without duplicates.
+    /// Its events, without duplicates and the records of operators' acts.
     pub event_count: u64,
     /// Its last event.
     pub last_event: String,
@@ -226,7 +230,12 @@ pub struct TimelinePage {
     /// The deliveries of the page's events that are parked behind an earlier one of their key.
     pub blocked: Vec<BlockedDelivery>,
     /// The redrives of the page's events, as far as the services remember them.
-    pub redrives: Vec<Redrive>,
+    pub redrives: Vec<LetterAct>,
+    /// The deliveries of the page's events that are discarded.
+    pub discards: Vec<LetterAct>,
+    /// The services that consume the page's events and did not answer. Their redrives and discards are those that they last
+    /// reported to this process.
+    pub unanswered: Vec<String>,
     /// The services that consume its events and did not list their dead letters.
     pub uncounted: Vec<String>,
     /// The saga states that the page's events have touched, as the running services report them now.
@@ -237,30 +246,6 @@ pub struct TimelinePage {
     pub next_cursor: Option<String>,
     /// The `cursor` of the page with the latest events, unless that is this one.
     pub last_cursor: Option<String>,
-}
-
-/// An operator's redrive of one dead letter.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, ToSchema)]
-#[non_exhaustive]
-pub struct Redrive {
-    /// The service that had the dead letter.
-    pub service: String,
-    /// The subscriber.
-    pub subscriber: String,
-    /// The event, as the timeline names it.
-    pub event_id: Uuid,
-    /// The attempts that had failed before, if they are recorded.
-    pub failed_attempts: Option<u32>,
-    /// The error of the last of them.
-    pub error: Option<String>,
-    /// `redriven` or `failed`.
-    pub outcome: String,
-    /// When it ended.
-    pub at: Time,
-    /// The operator. Like the operation itself, it is shown to operators only.
-    pub who: Option<String>,
-    /// The operator's reason, also for operators only.
-    pub reason: Option<String>,
 }
 
 /// One thing that a flow waits for.
@@ -301,6 +286,8 @@ pub struct Why {
     pub subscriber: Option<String>,
     /// The last error.
     pub error: Option<String>,
+    /// Whether it is about a dead letter that an operator has discarded.
+    pub discarded: bool,
     /// Whether the flow stays blocked until an operator acts.
     pub needs_operator: bool,
 }

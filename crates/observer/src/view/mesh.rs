@@ -4,7 +4,7 @@ use serde::Serialize;
 use utoipa::ToSchema;
 use uuid::Uuid;
 
-use super::{Status, Time};
+use super::{Pause, Status, Time};
 
 /// The flows in one state.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, ToSchema)]
@@ -90,6 +90,8 @@ pub struct Service {
     pub outbox_oldest_seconds: Option<f64>,
     /// Its dead deliveries, and the parked ones that need a person.
     pub dead_letters: u64,
+    /// Its subscribers that are paused or being rebuilt; null if it has not answered, and in the graph.
+    pub paused: Option<u64>,
     /// Its running processes.
     pub instances: Vec<Instance>,
     /// Its subscribers.
@@ -128,6 +130,8 @@ pub struct Subscriber {
     pub parked: u64,
     /// Dead deliveries.
     pub dead: u64,
+    /// Why it gets no deliveries.
+    pub pause: Option<Pause>,
 }
 
 /// The graph of publishers and subscribers.

@@ -21,6 +21,10 @@ pub struct SubscriberState {
     pub reason: Option<String>,
     /// When that was.
     pub since: Option<Time>,
+    /// The resume that ended its last pause.
+    pub resume: Option<Resume>,
+    /// Changes with each pause and resume.
+    pub revision: i64,
     /// Its rate limit, such as `50/s`.
     pub rate_limit: Option<String>,
     /// Its parked deliveries.
@@ -29,7 +33,31 @@ pub struct SubscriberState {
     pub runs_alone: Option<String>,
 }
 
-/// Pauses or resumes a subscriber.
+/// A pause, or a rebuild.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, ToSchema)]
+pub struct Pause {
+    /// `paused` or `rebuilding`.
+    pub state: String,
+    /// The operator.
+    pub who: String,
+    /// The operator's reason.
+    pub reason: String,
+    /// When it began.
+    pub since: Time,
+}
+
+/// The end of a pause.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, ToSchema)]
+pub struct Resume {
+    /// The operator.
+    pub who: String,
+    /// The operator's reason, which may be empty.
+    pub reason: String,
+    /// When it happened.
+    pub at: Time,
+}
+
+/// Pauses or resumes a subscriber. A pause never replaces another one unseen.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct PauseRequest {
@@ -38,4 +66,6 @@ pub struct PauseRequest {
     /// The reason to record. A pause needs one.
     #[serde(default)]
     pub reason: String,
+    /// The `revision` that the caller has seen. The request gets 409 if it has changed.
+    pub revision: Option<i64>,
 }

@@ -1,6 +1,7 @@
 // Keeps a server-rendered page up to date. Every page works without this script; it then needs a reload.
 //
-// `data-refresh` on #content says when the page's HTML is fetched again: on a `change` of the flows, or as a `clock` ticks.
+// The page's HTML is fetched again as a clock ticks, and "Live" is shown only while that succeeds. `data-refresh` on #content is
+// `change` if a change of the flows cannot wait for the clock, and `never` for a snapshot. `data-source` names another address to fetch.
 "use strict";
 
 /** @typedef {{ state: string, behind: number, error: string | null }} Status */
@@ -9,14 +10,16 @@ const CLOCK_MS = 2000;
 const PAUSE_BETWEEN_FETCHES_MS = 250;
 /** The server sends its status every second, so a longer silence is a dead connection. */
 const SILENCE_MS = 6000;
+/** A page that was fetched longer ago is not called live. */
+const CURRENT_MS = 10000;
 const RETRY_MAX_MS = 5000;
 const FETCH_TIMEOUT_MS = 15000;
+const CAPTURE_TIMEOUT_MS = 300000;
 
 /** @param {string} selector @param {ParentNode} within */
 const all = (selector, within = document) => /** @type {HTMLElement[]} */ ([...within.querySelectorAll(selector)]);
 const content = () => /** @type {HTMLElement} */ (document.getElementById("content"));
-/** @param {string} trigger */
-const refreshesOn = (trigger) => (content().dataset.refresh ?? "").split(" ").includes(trigger);
+const isSnapshot = () => content().dataset.refresh === "never";
 
 /**
  * Makes `old` equal to `fresh` with few changes, so that focus, selection, scroll positions and open details survive.
@@ -24,8 +27,8 @@ const refreshesOn = (trigger) => (content().dataset.refresh ?? "").split(" ").in
  * @param {Element} fresh
  */
 function patch(old, fresh) {
-  // What the user is filling in is the user's.
-  if (old instanceof HTMLFormElement || old.isEqualNode(fresh)) return;
+  // A field keeps what is typed into it whatever its attributes become, but a choice would change with its options.
+  if (old.matches("select, [data-scripted]") || old.isEqualNode(fresh)) return;
   for (const name of new Set([...old.getAttributeNames(), ...fresh.getAttributeNames()])) {
     const value = fresh.getAttribute(name);
     if (name === "open" || value === old.getAttribute(name)) continue;
@@ -64,64 +67,61 @@ function patchChildren(old, fresh) {
   while (old.childNodes[index]) old.childNodes[index].remove();
 }
 
-/**
- * Rows of a list are updated where they are. New ones are only offered, so that none moves under the pointer.
- * @param {HTMLElement} fresh The content as it is now.
- * @returns {boolean} Whether the list has other rows now, and was left as it is.
- */
-function offerRows(fresh) {
-  const shown = new Map(all("[data-offered] > tr").map((row) => [row.id, row]));
-  const rows = all("[data-offered] > tr", fresh);
-  const added = rows.filter((row) => !shown.has(row.id)).length;
-  const differs = shown.size > 0 && (added > 0 || rows.length !== shown.size);
-  for (const offer of all("#offer")) {
-    const count = `${added}${added === rows.length ? "+" : ""} new ${added === 1 ? "flow" : "flows"}`;
-    offer.textContent = added > 0 ? `Show ${count}` : "Update the list";
-    offer.hidden = !differs;
-  }
-  for (const row of differs ? rows : []) {
-    const old = shown.get(row.id);
-    if (old) patch(old, row);
-  }
-  return differs;
-}
-
 let fetching = false;
 let outdated = false;
+/** When the last fetch began, and when the last successful one did. */
+let askedAt = Date.now();
+let currentAt = askedAt;
+/** The observer's last reported state, or `reconnecting`. */
+let state = "";
 
 /** Fetches the page again. Calls during a fetch lead to one more after it. */
 async function refresh() {
   outdated = true;
   if (fetching) return;
   fetching = true;
-  while (outdated) {
+  while (outdated && !isSnapshot()) {
     outdated = false;
-    try {
-      const response = await fetch(location.href, { signal: AbortSignal.timeout(FETCH_TIMEOUT_MS) });
-      const page = new DOMParser().parseFromString(await response.text(), "text/html");
-      // A proxy's error page has no #content, and must not replace the last known state.
-      const fresh = page.getElementById("content");
-      if (fresh && response.redirected) location.replace(response.url);
-      else if (fresh && !offerRows(fresh)) {
-        patch(content(), fresh);
-        document.title = page.title;
-      }
-    } catch {
-      showState("reconnecting");
-    }
+    askedAt = Date.now();
+    currentAt = (await fetchContent().catch(() => false)) ? askedAt : 0;
+    showFreshness();
     await new Promise((resolve) => setTimeout(resolve, PAUSE_BETWEEN_FETCHES_MS));
   }
   fetching = false;
 }
 
-/** @param {string} state Each has its own badge and notice in the page. */
-function showState(state) {
-  for (const element of all("[data-when]")) element.hidden = element.dataset.when !== state;
+/** @returns {Promise<boolean>} Whether the content is now the observer's. */
+async function fetchContent() {
+  const response = await fetch(content().dataset.source || location.href, { signal: AbortSignal.timeout(FETCH_TIMEOUT_MS) });
+  const page = new DOMParser().parseFromString(await response.text(), "text/html");
+  // A proxy's error or login page must not replace the last known state.
+  const fresh = page.querySelector("#content[data-page]");
+  if (!fresh) return false;
+  if (response.redirected) {
+    location.replace(response.url);
+  } else {
+    patch(content(), fresh);
+    document.title = page.title;
+  }
+  return true;
+}
+
+/** Each value has its own badge in the page, and some have a notice. */
+function freshness() {
+  if (isSnapshot()) return state === "live" ? "snapshot" : state;
+  const isCurrent = Date.now() - currentAt < CURRENT_MS;
+  return isCurrent || state !== "live" ? state : "reconnecting";
+}
+
+function showFreshness() {
+  const shown = freshness();
+  for (const element of all("[data-when]")) element.hidden = element.dataset.when !== shown;
 }
 
 /** @param {Status} status */
 function showStatus(status) {
-  showState(status.state);
+  state = status.state;
+  showFreshness();
   for (const element of all("[data-behind]")) element.textContent = status.behind.toLocaleString("en");
   for (const element of all("[data-error]")) element.textContent = status.error;
 }
@@ -136,9 +136,9 @@ let failures = 0;
 function connect() {
   source?.close();
   clearTimeout(timer);
+  showFreshness();
   if (document.hidden) return;
   const flow = content().dataset.flow;
-  let refreshedAt = Date.now();
   const live = `${document.documentElement.dataset.root ?? ""}/api/v1/live`;
   source = new EventSource(flow ? `${live}?flow=${flow}` : live);
   source.addEventListener("error", reconnect);
@@ -148,10 +148,8 @@ function connect() {
       clearTimeout(timer);
       timer = setTimeout(reconnect, SILENCE_MS);
       showStatus(JSON.parse(event.data));
-      if (type === "change" ? refreshesOn("change") : refreshesOn("clock") && Date.now() - refreshedAt > CLOCK_MS - 200) {
-        refreshedAt = Date.now();
-        void refresh();
-      }
+      const isUrgent = type === "change" && content().dataset.refresh === "change";
+      if (isUrgent || Date.now() - askedAt > CLOCK_MS - 200) void refresh();
     });
   }
   timer = setTimeout(reconnect, SILENCE_MS);
@@ -161,8 +159,44 @@ function connect() {
 function reconnect() {
   source?.close();
   clearTimeout(timer);
-  showState("reconnecting");
+  state = "reconnecting";
+  showFreshness();
   timer = setTimeout(connect, Math.min(RETRY_MAX_MS, 500 * 2 ** failures++) * (0.5 + Math.random() / 2));
+}
+
+/** @param {string} tone @param {string} text */
+function showCapture(tone, text) {
+  for (const notice of all("#capture")) {
+    notice.className = `notice ${tone}`;
+    notice.textContent = text;
+    notice.hidden = false;
+  }
+}
+
+/**
+ * Downloads a capture, and says what it lacks or why there is none. The browser's own download would show neither.
+ * @param {MouseEvent} event
+ */
+async function downloadCapture(event) {
+  const link = event.target instanceof Element ? event.target.closest("a[data-capture]") : null;
+  if (!(link instanceof HTMLAnchorElement)) return;
+  event.preventDefault();
+  showCapture("running", "Capturing the flow…");
+  try {
+    const response = await fetch(link.href, { signal: AbortSignal.timeout(CAPTURE_TIMEOUT_MS) });
+    if (!response.ok) throw new Error((await response.json().catch(() => ({}))).detail ?? `the answer is ${response.status}`);
+    const file = await response.blob();
+    /** @type {{ gaps: { detail: string }[] }} The first line is the file's header. */
+    const { gaps } = JSON.parse((await file.text()).split("\n", 1)[0]);
+    const saving = document.createElement("a");
+    saving.href = URL.createObjectURL(file);
+    saving.download = `flow-${content().dataset.flow}.jsonl`;
+    saving.click();
+    if (gaps.length === 0) showCapture("good", "The capture is complete.");
+    else showCapture("warning", ["The capture is incomplete, so its replay may differ:", ...gaps.map((gap) => gap.detail)].join("\n"));
+  } catch (error) {
+    showCapture("bad", `There is no capture: ${error instanceof Error ? error.message : String(error)}`);
+  }
 }
 
 /** @param {string} [chosen] The theme to remember; without one, the remembered one is applied. */
@@ -206,6 +240,8 @@ document.addEventListener("DOMContentLoaded", () => {
     button.hidden = false;
     button.addEventListener("click", switchTheme);
   }
+  state = document.body.dataset.state ?? "";
+  document.addEventListener("click", downloadCapture);
   document.addEventListener("keydown", focusSearch);
   document.addEventListener("visibilitychange", connect);
   addEventListener("hashchange", openLinkedEvent);

@@ -3,11 +3,10 @@
 use control::gap::Acceptance;
 
 use super::request::Refused;
-use super::subscribers::require_record;
 use crate::base::lifecycle::Readiness;
 use crate::delivery::ReadPosition;
 use crate::store::Records;
-use crate::store::operation::sanitize_reason;
+use crate::store::operation::{require_record, sanitize_reason};
 
 /// Every replica goes on at its next look at the stream.
 pub(super) async fn accept(

@@ -8,6 +8,7 @@ use control::act::Choices;
 use control::dead::{self, Details, LIMIT_MAX, ListRequest, Page, Preview, PreviewRequest};
 use control::endpoint::Endpoint;
 use control::explain::{ASKED_MAX, ExplainReply, ExplainRequest};
+use control::history::{History, HistoryRequest};
 use control::holdup::HoldupsRequest;
 use control::operation::{self, Action, Operations, StopRequest};
 use control::rehearsal::RehearseRequest;
@@ -75,10 +76,7 @@ impl<S: DeadLetterStore> Control<S> {
                 let operations = store.operations().await.map_err(|error| Refused::failed(&error))?;
                 self.reply(Operations { operations })
             }
-            Endpoint::OperationShow => {
-                let operation::ShowRequest { operation_id } = read(body)?;
-                self.reply(store.progress(operation_id).await?)
-            }
+            Endpoint::OperationShow => self.show_operation(body).await,
             Endpoint::OperationStop => {
                 let StopRequest { operation_id, who } = read(body)?;
                 self.reply(store.stop(operation_id, &who).await?)
@@ -90,7 +88,9 @@ impl<S: DeadLetterStore> Control<S> {
             Endpoint::SubscriberPause => {
                 self.reply(subscribers::pause(store, read(body)?, self.context.clock.now()).await?)
             }
-            Endpoint::SubscriberResume => self.reply(subscribers::resume(store, read(body)?).await?),
+            Endpoint::SubscriberResume => {
+                self.reply(subscribers::resume(store, read(body)?, self.context.clock.now()).await?)
+            }
             Endpoint::RebuildPreview => self.reply(rebuild::preview(rebuilder()?, read(body)?).await?),
             Endpoint::RebuildStart => self.reply(rebuild::start(rebuilder()?, read(body)?).await?),
             Endpoint::RebuildShow => self.reply(rebuild::show(rebuilder()?, read(body)?).await?),
@@ -187,6 +187,15 @@ impl<S: DeadLetterStore> Control<S> {
     async fn show(&self, dead::ShowRequest { id }: dead::ShowRequest) -> Result<Details, Refused> {
         let found = self.store.show(id).await.map_err(|error| Refused::failed(&error))?;
         found.ok_or_else(|| Refused::NotFound(format!("there is no dead letter {id}: it may be settled by now")))
+    }
+
+    async fn show_operation(&self, body: &[u8]) -> Result<Bytes, Refused> {
+        let Ok(HistoryRequest { history_of }) = read(body) else {
+            let operation::ShowRequest { operation_id } = read(body)?;
+            return self.reply(self.store.progress(operation_id).await?);
+        };
+        let entries = self.store.history(&history_of).await.map_err(|error| Refused::failed(&error))?;
+        self.reply(History { entries })
     }
 
     async fn preview(&self, PreviewRequest { action, filter }: PreviewRequest) -> Result<Preview, Refused> {

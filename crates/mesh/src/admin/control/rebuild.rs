@@ -4,9 +4,9 @@ use control::rebuild::{Preview, Rebuild, ShowRequest, StartRequest};
 use envelope::Timestamp;
 
 use super::request::Refused;
-use super::subscribers::{named, require_record};
+use super::subscribers::named;
 use crate::admin::rebuild::Rebuilder;
-use crate::store::operation::sanitize_reason;
+use crate::store::operation::{require_record, sanitize_reason};
 use crate::store::postgres::rebuild::model::ReadModel;
 use crate::store::postgres::rebuild::run;
 

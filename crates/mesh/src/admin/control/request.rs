@@ -75,7 +75,7 @@ impl From<OperationError> for Refused {
         let text = error.to_string();
         match error {
             OperationError::Unknown(_) => Self::NotFound(text),
-            OperationError::Incomplete(_) => Self::Bad(text),
+            OperationError::Incomplete(_) | OperationError::TooLong => Self::Bad(text),
             OperationError::UnknownToken(_)
             | OperationError::Expired
             | OperationError::Changed

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use control::explain::Delivered;
-use control::subscriber::{Omission, PAUSED, Pause, PauseRequest, Subscriber, Subscribers};
+use control::subscriber::{Omission, PAUSED, Pause, PauseRequest, Resume, Subscriber, Subscribers};
 use envelope::Timestamp;
 use sqlx::PgPool;
 
@@ -11,7 +11,7 @@ use super::request::Refused;
 use crate::delivery::dead_letter::refusal::AUTO_RETRIED;
 use crate::delivery::pacing::PAUSE_CACHED_FOR;
 use crate::delivery::{ErasedSubscriber, Inbox, Registry};
-use crate::store::operation::sanitize_reason;
+use crate::store::operation::{PauseChange, require_record, require_room, sanitize_reason};
 use crate::store::{DeadLetterStore, Records};
 
 pub(super) fn named<'a, C>(registry: &'a Registry<C>, name: &str) -> Result<&'a Arc<dyn ErasedSubscriber<C>>, Refused> {
@@ -23,14 +23,6 @@ pub(super) fn named<'a, C>(registry: &'a Registry<C>, name: &str) -> Result<&'a 
             names.join(", ")
         ))
     })
-}
-
-/// Refuses a request that would leave no record of who asked and why.
-pub(super) fn require_record(who: &str, reason: &str) -> Result<(), Refused> {
-    if who.trim().is_empty() || reason.trim().is_empty() {
-        return Err(Refused::Bad("`reason` and `who` are required".to_owned()));
-    }
-    Ok(())
 }
 
 pub(super) async fn list(store: &impl DeadLetterStore, pool: Option<&PgPool>) -> Result<Subscribers, Refused> {
@@ -66,9 +58,10 @@ async fn show(store: &impl DeadLetterStore, name: &str) -> Result<Subscriber, Re
     let limits = Vec::from_iter(options.rate_limit.map(|rate| rate.to_string()).into_iter().chain(for_each));
     let rate_limit = (!limits.is_empty()).then(|| limits.join(", "));
     let pause = store.records().pause(name).await.map_err(|error| Refused::failed(&error))?;
+    let resume = store.records().last_resume(name).await?;
     let parked = store.records().parked(name).await?;
     let runs_alone = store.why_runs_alone(name);
-    Ok(Subscriber { name: name.to_owned(), pause, rate_limit, parked, runs_alone })
+    Ok(Subscriber { name: name.to_owned(), pause, resume, rate_limit, parked, runs_alone })
 }
 
 /// Returns when no replica admits another delivery.
@@ -85,17 +78,35 @@ pub(super) async fn pause(
         since,
         for_rebuild: false,
     };
-    store.records().set_pause(subscriber, Some(&pause)).await?;
+    change(store, subscriber, &PauseChange::Pause(pause.clone()), request.revision).await?;
     tracing::info!(subscriber, who = pause.who, reason = pause.reason, "a subscriber was paused");
     tokio::time::sleep(PAUSE_CACHED_FOR).await;
     show(store, subscriber).await
 }
 
-pub(super) async fn resume(store: &impl DeadLetterStore, request: PauseRequest) -> Result<Subscriber, Refused> {
+pub(super) async fn resume(
+    store: &impl DeadLetterStore,
+    request: PauseRequest,
+    at: Timestamp,
+) -> Result<Subscriber, Refused> {
     let subscriber = named(store.registry(), &request.subscriber)?.name();
-    store.records().set_pause(subscriber, None).await?;
-    tracing::info!(subscriber, who = sanitize_reason(&request.who), "a subscriber was resumed");
+    require_room(&request.who, &request.reason)?;
+    let resume = Resume { who: sanitize_reason(&request.who), reason: sanitize_reason(&request.reason), at };
+    change(store, subscriber, &PauseChange::Resume(resume.clone()), request.revision).await?;
+    tracing::info!(subscriber, who = resume.who, "a subscriber was resumed");
     show(store, subscriber).await
+}
+
+async fn change(
+    store: &impl DeadLetterStore,
+    subscriber: &str,
+    change: &PauseChange,
+    revision: Option<i64>,
+) -> Result<(), Refused> {
+    if store.records().set_pause(subscriber, change, revision).await? {
+        return Ok(());
+    }
+    Err(Refused::Conflict(format!("{subscriber} has been paused or resumed meanwhile")))
 }
 
 /// Gives the current pause as the reason of each delivery that would otherwise be retried automatically.

@@ -136,7 +136,7 @@ impl Rebuilder {
         };
         lease::hold_during(&applier.inbox, applier.model.leader(), stop, step).await?;
         if let Err(error) = &ended {
-            applier.run.record_error(self.pool(), &format!("{error:#}"), false).await?;
+            applier.run.record_error(self.pool(), &control::errors::describe(&**error), false).await?;
         }
         ended
     }

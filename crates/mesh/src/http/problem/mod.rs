@@ -11,6 +11,7 @@ use envelope::ContextError;
 use serde::Serialize;
 
 use crate::PublishError;
+use crate::base::errors::describe;
 use crate::base::redaction::for_log;
 use crate::handler::tx::deferred::DeferError;
 use crate::handler::tx::scheduling::OutboxError;
@@ -193,7 +194,7 @@ impl Problem {
     /// Masks the values of the request's JSON `input` in the cause.
     pub(super) fn masking(self, input: &[u8]) -> Self {
         let Some(cause) = self.cause() else { return self };
-        let masked = for_log(&format!("{cause:#}"), input, "");
+        let masked = for_log(&describe(&**cause), input, "");
         self.caused_by(anyhow::anyhow!(masked))
     }
 

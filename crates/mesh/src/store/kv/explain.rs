@@ -4,7 +4,7 @@ use std::collections::{HashMap, HashSet};
 
 use control::explain::{Blocked, Blocker, Delivered};
 use control::gap::Acceptance;
-use control::subscriber::{PAUSED, Pause};
+use control::subscriber::{PAUSED, Resume};
 use sqlx::PgPool;
 use uuid::Uuid;
 
@@ -13,7 +13,7 @@ use super::dead_letters::Letter;
 use super::entry::{Entry, State};
 use crate::nats::bucket::{KvError, StoredEntry};
 use crate::store::Records;
-use crate::store::operation::OperationError;
+use crate::store::operation::{OperationError, PauseChange};
 
 /// Returns every known delivery of these events to these subscribers, and those that are parked for a subscriber that this build
 /// lacks. A missing one has not begun, or is still in its first execution.
@@ -110,8 +110,17 @@ impl Records for KvInbox {
         Ok(blocked(self, events).await?)
     }
 
-    async fn set_pause(&self, subscriber: &str, pause: Option<&Pause>) -> Result<(), OperationError> {
-        Ok(self.pacing.set_pause(subscriber, pause).await?)
+    async fn set_pause(
+        &self,
+        subscriber: &str,
+        change: &PauseChange,
+        revision: Option<i64>,
+    ) -> Result<bool, OperationError> {
+        Ok(self.pacing.set_pause(subscriber, change, revision).await?)
+    }
+
+    async fn last_resume(&self, subscriber: &str) -> Result<Option<Resume>, OperationError> {
+        Ok(self.pacing.last_resume(subscriber).await?)
     }
 
     async fn record_gap(&self, acceptance: &Acceptance) -> Result<(), OperationError> {

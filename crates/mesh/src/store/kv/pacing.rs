@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use control::subscriber::Pause;
+use control::subscriber::{self, Pause, Resume};
 use serde::{Deserialize, Serialize};
 use time::OffsetDateTime;
 use time::serde::rfc3339;
@@ -13,11 +13,12 @@ use tokio::time::Instant;
 use crate::delivery::pacing::RESERVE_AHEAD;
 use crate::handler::rate::Rate;
 use crate::nats::bucket::{Bucket, KvError, Lifetime};
+use crate::store::operation::PauseChange;
 
 /// How often a reservation is tried while other replicas are faster.
 const TRIES_MAX: u32 = 10;
 
-/// The entries `pause.<subscriber>` and `rate.<subscriber>`. They are never removed. Clones share them.
+/// The entries `pause.<subscriber>`, `resume.<subscriber>` and `rate.<subscriber>`. They are never removed. Clones share them.
 #[derive(Debug, Clone)]
 pub(super) struct KvPacing {
     bucket: Bucket,
@@ -38,10 +39,43 @@ impl KvPacing {
         Ok(self.bucket.get(&format!("pause.{subscriber}")).await?.and_then(|found| found.value))
     }
 
-    pub(super) async fn set_pause(&self, subscriber: &str, pause: Option<&Pause>) -> Result<(), KvError> {
-        let key = format!("pause.{subscriber}");
-        let revision = self.bucket.get::<Option<Pause>>(&key).await?.map_or(0, |found| found.revision);
-        self.bucket.update(&key, &pause, revision, Lifetime::OfBucket).await.map(drop)
+    pub(super) async fn last_resume(&self, subscriber: &str) -> Result<Option<Resume>, KvError> {
+        if self.pause(subscriber).await?.is_some() {
+            return Ok(None);
+        }
+        Ok(self.bucket.get(&format!("resume.{subscriber}")).await?.map(|found| found.value))
+    }
+
+    /// The entry of the pause decides between two requests, so the record of a resume is written after it.
+    pub(super) async fn set_pause(
+        &self,
+        name: &str,
+        change: &PauseChange,
+        revision: Option<i64>,
+    ) -> Result<bool, KvError> {
+        let pause_key = format!("pause.{name}");
+        let resume_key = format!("resume.{name}");
+        let stored = self.bucket.get::<Option<Pause>>(&pause_key).await?;
+        let resumed = self.bucket.get::<Resume>(&resume_key).await?;
+        let paused = stored.as_ref().and_then(|found| found.value.as_ref());
+        let current = subscriber::revision(paused, resumed.as_ref().map(|found| &found.value));
+        if revision.is_some_and(|seen| seen != current) {
+            return Ok(false);
+        }
+        let pause = match change {
+            PauseChange::Pause(pause) => Some(pause),
+            PauseChange::Resume(_) => None,
+        };
+        let read_at = stored.map_or(0, |found| found.revision);
+        match self.bucket.update(&pause_key, &pause, read_at, Lifetime::OfBucket).await {
+            Err(KvError::Conflict { .. }) => return Ok(false),
+            written => written?,
+        };
+        if let PauseChange::Resume(resume) = change {
+            let read_at = resumed.map_or(0, |found| found.revision);
+            self.bucket.update(&resume_key, resume, read_at, Lifetime::OfBucket).await?;
+        }
+        Ok(true)
     }
 
     pub(super) async fn reserve_start(

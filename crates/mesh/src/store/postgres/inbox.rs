@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use control::explain::{Blocked, Delivered};
 use control::gap::Acceptance;
-use control::subscriber::Pause;
+use control::subscriber::{Pause, Resume};
 use futures_util::FutureExt;
 use sqlx::PgPool;
 use tokio::time::Instant;
@@ -33,7 +33,7 @@ use crate::handler::tx::{FoundRows, Tx};
 use crate::outbox::flows;
 use crate::postgres::errors::{database_error, is_outage};
 use crate::store::Records;
-use crate::store::operation::OperationError;
+use crate::store::operation::{OperationError, PauseChange};
 
 /// How long the result of a call waits for a connection before it is parked. It is stored, so the call is not made again.
 const CONNECTION_WITHIN: Duration = Duration::from_secs(5);
@@ -359,8 +359,17 @@ impl Records for SqlInbox {
         Ok(explain::blocked(&self.pool, events).await?)
     }
 
-    async fn set_pause(&self, subscriber: &str, pause: Option<&Pause>) -> Result<(), OperationError> {
-        Ok(pacing::set_pause(&self.pool, subscriber, pause).await?)
+    async fn set_pause(
+        &self,
+        subscriber: &str,
+        change: &PauseChange,
+        revision: Option<i64>,
+    ) -> Result<bool, OperationError> {
+        Ok(pacing::set_pause(&self.pool, subscriber, change, revision).await?)
+    }
+
+    async fn last_resume(&self, subscriber: &str) -> Result<Option<Resume>, OperationError> {
+        Ok(pacing::last_resume(&self.pool, subscriber).await?)
     }
 
     async fn record_gap(&self, acceptance: &Acceptance) -> Result<(), OperationError> {

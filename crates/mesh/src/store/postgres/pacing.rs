@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use control::subscriber::Pause;
+use control::subscriber::{Pause, Resume};
 use envelope::Timestamp;
 use sqlx::PgPool;
 
@@ -12,6 +12,7 @@ use crate::delivery::pacing::RESERVE_AHEAD;
 use crate::delivery::{Outcome, Unit, Verdict};
 use crate::handler::rate::Rate;
 use crate::handler::tx::BEGIN;
+use crate::store::operation::PauseChange;
 
 pub(super) async fn pause(inbox: &SqlInbox, subscriber: &str) -> sqlx::Result<Option<Pause>> {
     let select = sqlx::query!(
@@ -33,18 +34,47 @@ pub(super) async fn pause(inbox: &SqlInbox, subscriber: &str) -> sqlx::Result<Op
     }))
 }
 
-pub(super) async fn set_pause(pool: &PgPool, subscriber: &str, pause: Option<&Pause>) -> sqlx::Result<()> {
-    let (who, reason) = pause.map(|pause| (pause.who.as_str(), pause.reason.as_str())).unzip();
-    let since = pause.map(|pause| pause.since.as_offset());
+/// The condition computes [`control::subscriber::revision`].
+pub(super) async fn set_pause(
+    pool: &PgPool,
+    subscriber: &str,
+    change: &PauseChange,
+    revision: Option<i64>,
+) -> sqlx::Result<bool> {
+    let (pause, resume) = match change {
+        PauseChange::Pause(pause) => (Some(pause), None),
+        PauseChange::Resume(resume) => (None, Some(resume)),
+    };
     let upsert = sqlx::query!(
-        "insert into mesh.subscriber (name, paused_by, pause_reason, paused_at) values ($1, $2, $3, $4)
-         on conflict (name) do update set paused_by = $2, pause_reason = $3, paused_at = $4",
+        r#"
+        insert into mesh.subscriber as s (name, paused_by, pause_reason, paused_at, resumed_by, resume_reason, resumed_at)
+        values ($1, $2, $3, $4, $5, $6, $7)
+        on conflict (name) do update
+        set paused_by = $2, pause_reason = $3, paused_at = $4, resumed_by = $5, resume_reason = $6, resumed_at = $7
+        where $8::bigint is null or $8 = coalesce(floor(extract(epoch from coalesce(s.paused_at, s.resumed_at)) * 1000), 0)
+        "#,
         subscriber,
-        who,
-        reason,
-        since,
+        pause.map(|pause| pause.who.as_str()),
+        pause.map(|pause| pause.reason.as_str()),
+        pause.map(|pause| pause.since.as_offset()),
+        resume.map(|resume| resume.who.as_str()),
+        resume.map(|resume| resume.reason.as_str()),
+        resume.map(|resume| resume.at.as_offset()),
+        revision,
     );
-    upsert.execute(pool).await.map(drop)
+    Ok(upsert.execute(pool).await?.rows_affected() == 1)
+}
+
+pub(super) async fn last_resume(pool: &PgPool, subscriber: &str) -> sqlx::Result<Option<Resume>> {
+    let select = sqlx::query!(
+        r#"
+        select resumed_by as "who!", resume_reason as "reason!", resumed_at as "at!"
+        from mesh.subscriber where name = $1 and resumed_at is not null and paused_at is null
+        "#,
+        subscriber,
+    );
+    let row = select.fetch_optional(pool).await?;
+    Ok(row.map(|row| Resume { who: row.who, reason: row.reason, at: Timestamp::from_offset(row.at) }))
 }
 
 /// The generic cell rate algorithm, with the interval `$2` and the slack `$3`. No reservation reaches as far as `$5`, so a later

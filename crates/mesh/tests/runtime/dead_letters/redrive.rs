@@ -2,10 +2,12 @@
 
 use std::sync::atomic::{AtomicU32, Ordering};
 
+use envelope::Timestamp;
 use serde_json::json;
 use uuid::Uuid;
 
 use crate::fixtures::fault::Fault;
+use crate::fixtures::operator::Operator;
 use crate::fixtures::store::{MARKS, Store, Witness, id, on_both_stores};
 use crate::probe::{Act, AnswerOpened};
 
@@ -23,6 +25,7 @@ async fn only_the_failed_handler_runs_and_parked_events_follow_in_order(store: S
     let witnessed = witness.0.load(Ordering::SeqCst);
 
     let operator = store.operator().await;
+    a_resume_needs_the_current_revision_and_a_reason_that_fits(&operator).await;
     let letters = operator.letters(json!({ "key": Uuid::from_u128(1) })).await;
     let reasons: Vec<_> = letters.iter().map(|letter| [&letter["reason"], &letter["attempts"]]).collect();
     assert_eq!(json!(reasons), json!([["behind", 0], ["behind", 0], ["rejected", 1]]));
@@ -38,6 +41,17 @@ async fn only_the_failed_handler_runs_and_parked_events_follow_in_order(store: S
     assert_eq!((&preview["eligible"], &preview["included"]), (&json!(3), &json!(2)), "{preview}");
     let done = operator.redrive(json!({ "reason": "rejected" }), 1).await;
     assert_eq!((&done["state"], &done["outcomes"]), (&json!("finished"), &json!({ "redriven": 3 })), "{done}");
+    for (subject, count) in [
+        (json!({ "letter": letters[2]["id"] }), 1),
+        (json!({ "events": [id(1, 1), id(2, 7)] }), 1),
+        (json!({ "operation": done["operation_id"] }), 3),
+    ] {
+        let history = operator.ask("operation.show", json!({ "history_of": subject })).await;
+        let first = &history["entries"][0];
+        assert_eq!(history["entries"].as_array().unwrap().len(), count, "{history}");
+        let expected = json!([letters[2]["id"], "redriven", done["requested_by"], done["reason"]]);
+        assert_eq!(json!([first["id"], first["outcome"], first["who"], first["because"]]), expected);
+    }
     assert_eq!(subscriber.runs(), [(1, 2), (2, 1), (3, 1)], "parking used no attempt");
     store.assert_committed(1, &[1, 2, 3]).await;
     store.assert_committed(2, &[7]).await;
@@ -54,6 +68,18 @@ async fn only_the_failed_handler_runs_and_parked_events_follow_in_order(store: S
     store.deliver_again(1, 1).await;
     assert_eq!(subscriber.runs().len(), 3, "a duplicate of a redriven event is ignored");
     running.stop().await;
+}
+
+async fn a_resume_needs_the_current_revision_and_a_reason_that_fits(operator: &Operator) {
+    let name = operator.ask("subscriber.list", json!({})).await["subscribers"][0]["name"].clone();
+    let request =
+        |revision: i64, reason: &str| json!({ "subscriber": name, "who": "kim", "reason": reason, "revision": revision });
+    let resumed = operator.ask("subscriber.resume", request(0, "it is over")).await;
+    assert_eq!(json!([resumed["resume"]["who"], resumed["resume"]["reason"]]), json!(["kim", "it is over"]));
+    assert_eq!(operator.refusal("subscriber.pause", request(0, "unaware")).await.0, "409");
+    let revision = resumed["resume"]["at"].as_str().unwrap().parse::<Timestamp>().unwrap().unix_millis();
+    assert_eq!(operator.refusal("subscriber.pause", request(revision, &"x".repeat(501))).await.0, "400");
+    assert!(operator.ask("subscriber.resume", request(revision, "again")).await["pause"].is_null());
 }
 
 async fn an_outage_during_a_redrive_uses_no_attempt(store: Store<'_>) {

@@ -89,6 +89,10 @@ pub struct Stock {
     pub reserved: i64,
 }
 
+/// Marks the error of a request that the service may have carried out all the same.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct OutcomeUnknown;
+
 impl Shop {
     /// A client of the shop in this mesh.
     ///
@@ -225,7 +229,11 @@ impl Shop {
         if let Some(body) = body {
             request = request.json(body);
         }
-        let response = token::authorised(request, service).send().await.map_err(|error| unanswered(service, error))?;
+        let response = match token::authorised(request, service).send().await {
+            Ok(response) => response,
+            Err(error) if error.is_connect() => return Err(unanswered(service, error)),
+            Err(error) => return Err(unanswered(service, error).context(OutcomeUnknown)),
+        };
         if response.status().is_success() { Ok(response) } else { Err(refusal(service, response).await) }
     }
 
@@ -269,14 +277,22 @@ fn unanswered(service: &str, error: reqwest::Error) -> anyhow::Error {
 async fn refusal(service: &str, response: Response) -> anyhow::Error {
     let status = response.status();
     let problem: Value = response.json().await.unwrap_or_default();
-    let mut text = format!("{service} refused it: {status}");
+    let is_unknown = problem["type"] == "urn:mesh:problem:outcome-unknown";
+    let mut text = format!("{service} {}: {status}", if is_unknown { "answered" } else { "refused it" });
     for detail in [&problem["title"], &problem["detail"]].into_iter().filter_map(Value::as_str) {
         text += &format!("; {detail}");
     }
     for error in problem["errors"].as_array().into_iter().flatten() {
         text += &format!("; {}: {}", error["field"].as_str().unwrap_or("?"), error["detail"].as_str().unwrap_or("?"));
     }
-    anyhow::anyhow!("{}", Escaped(text))
+    let error = anyhow::anyhow!("{}", Escaped(text));
+    if is_unknown { error.context(OutcomeUnknown) } else { error }
+}
+
+impl fmt::Display for OutcomeUnknown {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("its outcome is unknown")
+    }
 }
 
 impl fmt::Display for Order {

@@ -80,6 +80,7 @@ impl Load {
         let sent_in = begun.elapsed();
         self.until_ended(&sending, &watched).await?;
         let report = Report::new(sending.sent(), sending.refused(), &watched.events(), sent_in);
+        let report = report.with_unknown(sending.unknown());
         format.print(&report)?;
         Ok(Outcome::from_answer(report.all_right()))
     }

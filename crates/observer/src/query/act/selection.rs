@@ -43,7 +43,7 @@ impl Observer {
         if filter == FlowFilter::default() {
             return Err(Error::invalid("filter", "it would select every flow: set a state, a kind or another filter"));
         }
-        let (flows, _) = self.matching(&filter, FLOWS_MAX + 1).await?;
+        let flows = self.listing(&filter).await?.page(FLOWS_MAX + 1).await?;
         if flows.len() > FLOWS_MAX {
             let problem = format!("more than {FLOWS_MAX} flows match: narrow it, or use `meshctl flows`");
             return Err(Error::invalid("filter", problem));

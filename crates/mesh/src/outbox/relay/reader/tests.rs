@@ -114,7 +114,7 @@ async fn a_floor_from_before_a_server_crash_hides_no_rows() {
     let postgres = testkit::Postgres::start(options).await.unwrap();
     postgres.create_role_database("mesh", "mesh").await.unwrap();
     let url = postgres.url_for("mesh", "mesh");
-    schema::migrate(&url.parse().unwrap(), &Migrator::DEFAULT).await.unwrap();
+    schema::migrate(&url.parse::<sqlx::postgres::PgConnectOptions>().unwrap(), &Migrator::DEFAULT).await.unwrap();
     let pool = PgPool::connect(&url).await.unwrap();
     let mut reader = reader_of(&pool);
     let mut lost = pool.begin().await.unwrap();

@@ -156,6 +156,22 @@ impl Job {
         }
     }
 
+    /// The outcome of a member that is done, if the job's counts and troubles decide it.
+    pub(super) fn outcome_of(&self, member: &Member) -> Option<&str> {
+        if let Some(trouble) = self.troubles.iter().find(|trouble| trouble.member == member.id) {
+            return Some(&trouble.outcome);
+        }
+        let listed = |outcome: &str| self.troubles.iter().filter(|trouble| trouble.outcome == outcome).count();
+        let mut unlisted = self.outcomes.iter().filter(|(outcome, count)| count.unsigned_abs() > listed(outcome) as u64);
+        let (only, _) = unlisted.next()?;
+        unlisted.next().is_none().then_some(only.as_str())
+    }
+
+    /// When it ended, or else when it was requested.
+    pub(super) fn time(&self) -> Timestamp {
+        self.finished_at.unwrap_or(self.requested_at)
+    }
+
     pub(super) fn overview(&self) -> Overview {
         Overview {
             operation_id: self.operation_id,

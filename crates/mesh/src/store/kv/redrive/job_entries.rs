@@ -113,12 +113,17 @@ impl JobEntries {
         Ok(shown.map(|shown| shown.value.members).unwrap_or_default())
     }
 
+    /// All jobs, the newest first.
+    pub(super) async fn all(&self) -> Result<Vec<Job>, KvError> {
+        let mut jobs = Vec::from_iter(self.0.read_all::<Job>("operation.*").await?.into_iter().map(|job| job.value));
+        jobs.sort_unstable_by_key(|job| std::cmp::Reverse(job.requested_at));
+        Ok(jobs)
+    }
+
     /// The last jobs, the newest first.
     pub(super) async fn list(&self) -> Result<Vec<Overview>, KvError> {
-        let mut jobs = self.0.read_all::<Job>("operation.*").await?;
-        jobs.sort_unstable_by_key(|job| std::cmp::Reverse(job.value.requested_at));
         let most = usize::try_from(LISTED_MAX).unwrap_or(usize::MAX);
-        Ok(jobs.iter().take(most).map(|job| job.value.overview()).collect())
+        Ok(self.all().await?.iter().take(most).map(Job::overview).collect())
     }
 
     /// The ids of all jobs.

@@ -7,6 +7,7 @@
 //!
 //! Neither of the engine's tasks reads the bucket's entries while it is unchanged and nothing is known to be waiting.
 
+mod history;
 mod job;
 mod job_entries;
 mod jobs;

@@ -4,6 +4,7 @@ use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use control::dead::{Details, Filter, LIMIT_MAX, Page, Preview, Summary};
+use control::history::{Entry, Subject};
 use control::operation::{Action, Overview, Progress, StartRequest};
 use control::rehearsal::{Rehearsal, Rehearsed};
 use envelope::Timestamp;
@@ -132,6 +133,10 @@ impl DeadLetterStore for KvRedriver {
     async fn progress(&self, operation_id: Uuid) -> Result<Progress, OperationError> {
         let found = self.jobs.find(operation_id).await?.ok_or(OperationError::Unknown(operation_id))?;
         Ok(found.value.progress())
+    }
+
+    async fn history(&self, subject: &Subject) -> Result<Vec<Entry>, KvError> {
+        self.read_history(subject).await
     }
 
     async fn stop(&self, operation_id: Uuid, who: &str) -> Result<Progress, OperationError> {

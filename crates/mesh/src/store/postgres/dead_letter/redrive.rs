@@ -4,6 +4,7 @@ use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use control::dead::{Details, Filter, Page, Preview};
+use control::history::{Entry, Subject};
 use control::operation::{Action, Overview, Progress, StartRequest};
 use control::rehearsal::Rehearsal;
 use sqlx::PgPool;
@@ -97,6 +98,10 @@ impl DeadLetterStore for Redriver {
 
     async fn progress(&self, operation_id: Uuid) -> Result<Progress, OperationError> {
         operation::progress(&self.pool, operation_id).await
+    }
+
+    async fn history(&self, subject: &Subject) -> sqlx::Result<Vec<Entry>> {
+        operation::history(&self.pool, subject).await
     }
 
     async fn stop(&self, operation_id: Uuid, who: &str) -> Result<Progress, OperationError> {

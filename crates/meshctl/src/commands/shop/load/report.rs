@@ -20,10 +20,14 @@ const NAMED: usize = 20;
 pub(super) struct Report {
     /// Orders that were placed.
     sent: usize,
-    /// Requests that were refused or not answered, for orders and for cancellations.
+    /// Requests that have changed nothing, for orders and for cancellations.
     refused: usize,
     /// The errors of the first refused requests.
     refusals: Vec<String>,
+    /// Requests that got no answer, or lost their commit's. Their orders may have been placed, and are not followed.
+    unknown: usize,
+    /// The errors of the first of those.
+    doubts: Vec<String>,
     /// Orders by how they ended.
     ended: BTreeMap<Kind, usize>,
     /// Orders without a terminal event in the stream.
@@ -90,6 +94,8 @@ impl Report {
             sent: sent.len(),
             refused: refused.len(),
             refusals: refused.into_iter().take(NAMED).collect(),
+            unknown: 0,
+            doubts: Vec::new(),
             ended: BTreeMap::new(),
             unfinished: 0,
             wrong: Vec::new(),
@@ -106,6 +112,11 @@ impl Report {
         report.latency_by_end =
             times.into_iter().filter_map(|(kind, times)| Some((kind, Latency::of(times)?))).collect();
         report
+    }
+
+    /// Adds the errors of the requests whose outcome is unknown.
+    pub(super) fn with_unknown(self, errors: Vec<String>) -> Self {
+        Self { unknown: errors.len(), doubts: errors.into_iter().take(NAMED).collect(), ..self }
     }
 
     fn take(&mut self, order: Sent, events: &[Seen], times: &mut BTreeMap<Kind, Vec<i64>>) {
@@ -138,7 +149,7 @@ impl Report {
 
     /// Whether every order was accepted and ended as intended.
     pub(super) fn all_right(&self) -> bool {
-        self.refused == 0 && self.wrong_count == 0
+        self.refused == 0 && self.unknown == 0 && self.wrong_count == 0
     }
 }
 
@@ -156,6 +167,9 @@ impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "{} orders sent, {:.1} a second; {} refused", self.sent, self.rate, self.refused)?;
         self.refusals.iter().take(3).try_for_each(|why| writeln!(f, "  refused: {why}"))?;
+        if let Some(first) = self.doubts.first() {
+            writeln!(f, "  {} more may have been done, such as {first}", self.unknown)?;
+        }
         for kind in Kind::ALL {
             let count = self.ended.get(&kind).copied().unwrap_or_default();
             write!(f, "  {:<12}  {count:>6}", kind.word())?;

@@ -11,7 +11,7 @@ use uuid::Uuid;
 
 use super::goods::Goods;
 use super::mix::{Kind, Mix};
-use crate::commands::shop::http::Shop;
+use crate::commands::shop::http::{OutcomeUnknown, Shop};
 
 /// The number of orders, their interval, and the limit of requests in flight.
 #[derive(Debug, Clone, Copy)]
@@ -41,11 +41,13 @@ pub(super) struct Sending {
 struct Done {
     sent: Mutex<Vec<Sent>>,
     refused: Mutex<Vec<String>>,
+    unknown: Mutex<Vec<String>>,
 }
 
 impl Done {
-    fn refuse(&self, error: &anyhow::Error) {
-        self.refused.lock().unwrap_or_else(PoisonError::into_inner).push(format!("{error:#}"));
+    fn fail(&self, error: &anyhow::Error) {
+        let errors = if error.is::<OutcomeUnknown>() { &self.unknown } else { &self.refused };
+        errors.lock().unwrap_or_else(PoisonError::into_inner).push(format!("{error:#}"));
     }
 }
 
@@ -79,7 +81,12 @@ impl Sending {
         self.done.sent.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// The errors of the requests that failed so far.
+    /// The errors of the requests so far that may have been carried out all the same.
+    pub(super) fn unknown(&self) -> Vec<String> {
+        self.done.unknown.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// The errors of the requests so far that have changed nothing.
     pub(super) fn refused(&self) -> Vec<String> {
         self.done.refused.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
@@ -100,7 +107,7 @@ async fn send_all(shop: Shop, goods: Goods, mix: Mix, pace: Pace, done: Arc<Done
         tokio::spawn(async move {
             match place(&shop, &goods, number, kind, &done).await {
                 Ok(sent) => done.sent.lock().unwrap_or_else(PoisonError::into_inner).push(sent),
-                Err(error) => done.refuse(&error.context("an order")),
+                Err(error) => done.fail(&error.context("an order")),
             }
             drop(permit);
         });
@@ -121,7 +128,7 @@ async fn place(shop: &Shop, goods: &Goods, number: u64, kind: Kind, done: &Done)
         // The order stands either way. If it was confirmed first, the refusal is right.
         Err(error) => {
             if !shop.order(order_id).await.is_ok_and(|order| order.status == "confirmed") {
-                done.refuse(&error.context("the cancellation of an order that is placed"));
+                done.fail(&error.context("the cancellation of an order that is placed"));
             }
             Ok(Sent { order_id, meant: Kind::Confirmed })
         }

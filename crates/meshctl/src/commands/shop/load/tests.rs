@@ -134,6 +134,22 @@ fn one_refused_request_makes_the_run_wrong() {
     assert!(report.to_string().contains("refused: orders does not answer"));
 }
 
+#[tokio::test]
+async fn a_request_that_may_have_been_done_is_not_called_refused() {
+    for (kind, is_unknown) in [("unavailable", false), ("outcome-unknown", true)] {
+        let problem = serde_json::json!({ "type": format!("urn:mesh:problem:{kind}") }).to_string();
+        let answer = axum::routing::post((axum::http::StatusCode::SERVICE_UNAVAILABLE, problem));
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let shop = Shop::at(&format!("http://{}", listener.local_addr().unwrap())).unwrap();
+        tokio::spawn(axum::serve(listener, axum::Router::new().route("/orders/{id}/cancel", answer)).into_future());
+        let error = shop.cancel(Uuid::nil(), "key").await.unwrap_err().context("an order");
+        assert_eq!(error.is::<crate::commands::shop::http::OutcomeUnknown>(), is_unknown, "{error:#}");
+    }
+    let report = Report::new(Vec::new(), Vec::new(), &EventsByFlow::new(), Duration::from_secs(1));
+    let report = report.with_unknown(vec!["an order".to_owned()]);
+    assert!(!report.all_right() && report.to_string().contains("0 refused\n  1 more may have been done"), "{report}");
+}
+
 #[test]
 fn addresses_name_their_service() {
     assert_eq!(service_url("orders=http://h:1/").unwrap(), ("orders".to_owned(), "http://h:1".to_owned()));

@@ -4,5 +4,5 @@
 pub(crate) mod status;
 pub(crate) mod submit;
 
-pub(crate) use status::{latest, progress};
+pub(crate) use status::{history, latest, progress};
 pub(crate) use submit::{stop, submit};

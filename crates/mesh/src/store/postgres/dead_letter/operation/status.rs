@@ -1,5 +1,6 @@
 //! Reads the progress of operations.
 
+use control::history::{ENTRIES_MAX, Entry, Subject};
 use control::operation::{Overview, Progress, Trouble};
 use sqlx::PgPool;
 use uuid::Uuid;
@@ -78,4 +79,39 @@ async fn troubles(pool: &PgPool, operation_id: Uuid) -> sqlx::Result<Vec<Trouble
     )
     .fetch_all(pool)
     .await
+}
+
+/// Errors are shortened, so that the reply fits into a message. The members of a retry, which are outbox rows, have no subscriber.
+pub(crate) async fn history(pool: &PgPool, subject: &Subject) -> sqlx::Result<Vec<Entry>> {
+    let (letter, events, operation) = match subject {
+        Subject::Letter(id) => (Some(*id), None, None),
+        Subject::Events(events) => (None, Some(events.as_slice()), None),
+        Subject::Operation(id) => (None, None, Some(*id)),
+    };
+    let select = sqlx::query!(
+        r#"
+        select item.member, item.event_id, item.subscriber as "subscriber!", item.attempts, left(item.error, 2000) as error,
+               item.outcome as "outcome!", item.ended_at as "ended_at!", operation.requested_by, operation.reason
+        from mesh.operation_item item join mesh.operation using (operation_id)
+        where (item.member = $1 or item.event_id = any ($2) or item.operation_id = $3)
+          and item.subscriber is not null and item.outcome is not null and item.ended_at is not null
+        order by operation.requested_at desc, item.position limit $4
+        "#,
+        letter,
+        events,
+        operation,
+        i64::from(ENTRIES_MAX),
+    );
+    let entries = select.fetch_all(pool).await?.into_iter().map(|row| Entry {
+        id: row.member,
+        event_id: row.event_id,
+        subscriber: row.subscriber,
+        attempts: row.attempts,
+        error: row.error,
+        outcome: row.outcome,
+        at: row.ended_at.into(),
+        who: row.requested_by,
+        because: row.reason,
+    });
+    Ok(entries.collect())
 }

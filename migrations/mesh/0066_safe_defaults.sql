@@ -742,6 +742,40 @@ begin
 end
 $$;
 
+create or replace function mesh.select_rows(relation regclass, keys jsonb) returns table (content json, writer xid) language plpgsql stable strict
+set timezone = 'UTC' as $$
+declare
+    most       constant integer := 1000;
+    conditions text;
+    missing    text;
+    selected   integer;
+    json_nulls text;
+    as_json    text := 'to_json(t.*)';
+begin
+    select string_agg(format('%I = any (array(select jsonb_array_elements_text($1 -> %L))::%s[])', name, name, format_type(atttypid, -1)),
+                      ' and '),
+           min(name) filter (where atttypid is null)
+    into conditions, missing
+    from jsonb_object_keys(keys) as name left join pg_attribute on attrelid = relation and attname = name::name;
+    if missing is not null then
+        raise 'it has no column %', missing;
+    end if;
+    select string_agg(format('case when to_jsonb(t.%I) = %L then %L::jsonb else %L end',
+                             attname, 'null', jsonb_build_object(attname, '{"mesh.json": null}'::jsonb), '{}'), ' || ')
+    into json_nulls
+    from pg_attribute where attrelid = relation and atttypid in ('json'::regtype, 'jsonb'::regtype) and not attnotnull and not attisdropped;
+    if json_nulls is not null then
+        as_json := format('case when %1$s = ''{}'' then to_json(t.*) else (to_jsonb(t.*) || %1$s)::json end', json_nulls);
+    end if;
+    return query execute format('select %s, t.xmin from %s t where %s limit %s', as_json, relation, coalesce(conditions, 'true'), most + 1)
+        using keys;
+    get diagnostics selected = row_count;
+    if selected > most then
+        raise 'the flow has more than % of its rows: select them with a key', most;
+    end if;
+end
+$$;
+
 create or replace function mesh.waits_or_overtakes(subscriber text, key text, event_id uuid) returns boolean language plpgsql
 set search_path = pg_catalog, pg_temp as $$
 #variable_conflict use_variable
@@ -1064,7 +1098,8 @@ begin
         with own as (
             select oid, relkind from pg_class
             where oid >= 16384 and relnamespace <> 'mesh'::regnamespace and relkind in ('r', 'p', 'v', 'f') and relpersistence <> 't'
-        ), object (catalog, id, part, reason) as (
+        -- Otherwise the planner may judge each of PostgreSQL's own views before it finds out that the view does not count.
+        ), object (catalog, id, part, reason) as materialized (
             select 'pg_trigger'::regclass, oid, 0,
                    case when tgdeferrable then 'waits for the commit'
                         when tgqual is not null or tgfoid < 16384 then mesh.why_no_plain_words(pg_get_triggerdef(oid)) end
@@ -1262,6 +1297,20 @@ end
 $$;
 comment on function mesh.claim_request is 'Begins a request, in the transaction of the caller, or returns the reply that it gets';
 
+create or replace function mesh.build_suffix(build text, digest text) returns text language plpgsql immutable as $$
+begin
+    if (length(build) <= 128 and build collate "C" ~ '^[A-Za-z0-9._+-]+$') is not true then
+        build := '0';
+    end if;
+    if length(digest) = 12 and digest collate "C" ~ '^[0-9a-fA-F]+$' and build collate "C" !~ 'src[.][0-9a-fA-F]{12}$' then
+        build := left(build, 111) || '+src.' || digest;
+    end if;
+    return '@' || build;
+end
+$$;
+comment on function mesh.build_suffix is 'The part of an emitter that names the build of a library, from its variables';
+grant execute on routine mesh.build_suffix(text,text) to public;
+
 create or replace function mesh.admit_request(service text, sent mesh.sent_request, out ticket jsonb, out answer text) language plpgsql as $$
 declare
     inherited   jsonb;
@@ -1313,7 +1362,7 @@ begin
         recorded := '{' || concat_ws(',', '"mesh.route":' || to_json(sent.route), '"mesh.path":' || path, '"mesh.body":' || sent.body) || '}';
     end if;
     ticket := jsonb_strip_nulls(jsonb_build_object(
-        'service', service, 'subscriber', sent.operation, 'emitter', sent.operation,
+        'service', service, 'subscriber', sent.operation, 'emitter', sent.operation || mesh.build_suffix(sent.build, sent.source_digest),
         'root', coalesce(mesh.parse_uuid(sent.rerun), mesh.uuid_v7()), 'digest', digest, 'inherited', inherited,
         'traceparent', case when length(sent.traceparent) = 55 and sent.traceparent ~ '^00-[0-9a-f]+-[0-9a-f]+-[0-9a-f][0-9a-f]$'
                             then sent.traceparent end,
@@ -1770,10 +1819,10 @@ begin
                 and (not is_declared or exists (select from mesh.declared_event where starts_with(event_type, effect.event || '.')));
         else
             ordinal := ordinal + 1;
-            if is_declared and ticket ? 'root' and declared is distinct from array[ticket ->> 'emitter', (listed.sent).type] then
+            if is_declared and ticket ? 'root' and declared is distinct from array[ticket ->> 'subscriber', (listed.sent).type] then
                 effect.is_valid := exists (select from mesh.declared_event
-                                           where event_type = (listed.sent).type and ticket ->> 'emitter' = any (emitters));
-                declared := case when effect.is_valid then array[ticket ->> 'emitter', (listed.sent).type] end;
+                                           where event_type = (listed.sent).type and ticket ->> 'subscriber' = any (emitters));
+                declared := case when effect.is_valid then array[ticket ->> 'subscriber', (listed.sent).type] end;
             end if;
         end if;
         if effect.action = 'publish' and first_event.id is null then
@@ -1785,6 +1834,42 @@ begin
 end
 $$;
 comment on function mesh.stage_effects is 'Stages the effects of all members of a batch, in their order';
+
+create or replace function mesh.older_version(ticket jsonb, newest mesh.staged, older json) returns mesh.staged language plpgsql
+set search_path = pg_catalog, pg_temp as $$
+declare
+    event      constant text := regexp_replace(newest.event_type, '[.]v[0-9]+$', '');
+    revision   constant text := coalesce(older ->> 'revision', '1');
+    occurrence constant uuid := substring(newest.headers from '"ce-occurrenceid","([^"]+)"');
+    version    mesh.staged := newest;
+    major      integer;
+    problem    text;
+begin
+    version.event_type := older ->> 'type';
+    version.body := older -> 'data';
+    major := substring(version.event_type from '^' || replace(event, '.', '[.]') || '[.]v([1-9][0-9]?[0-9]?)$');
+    problem := case
+        when (major < substring(newest.event_type from '[0-9]+$')::integer) is not true
+            then format('%L is no older major version of %s', left(version.event_type, 200), newest.event_type)
+        when not ticket -> 'publishes' ? version.event_type
+            then format('%s is not in `publishes` of the subscriber %s', version.event_type, ticket ->> 'subscriber')
+        when revision !~ '^[0-9]{1,4}$' then format('bad revision %L', left(revision, 200))
+        when version.body is null then 'the body is not one JSON object'
+        else coalesce(case when not mesh.is_plain_body(version.body::json) then mesh.body_problem(version.body::json) end,
+                      mesh.declaration_problem(version.event_type, case when ticket ? 'root' then ticket ->> 'subscriber' end,
+                                               version.body::json))
+    end;
+    if problem is not null then
+        perform mesh.refuse(problem);
+    end if;
+    version.id := mesh.version_id(occurrence, major);
+    select array_to_json(array_agg(array[pair ->> 0, case pair ->> 0
+               when 'ce-id' then version.id::text when 'ce-type' then version.event_type
+               when 'ce-dataschema' then format('urn:mesh:schema:%s:%s:%s', event, major, revision) else pair ->> 1 end] order by place))
+    into version.headers from json_array_elements(newest.headers::json) with ordinality as _ (pair, place);
+    return version;
+end
+$$;
 
 create or replace function mesh.event_problem(ticket jsonb, service text, event_type text, key text, body json, emitter text, revision integer)
 returns text language plpgsql stable as $$
