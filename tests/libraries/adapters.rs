@@ -7,7 +7,9 @@ async fn keeps_every_guarantee(adapter: Adapter) {
     let probe = Probe::new(adapter, &[]).await;
     let mut replica = probe.start().await;
     deliveries::prepare(&probe).await;
-    suite::keeps_every_guarantee(&probe, &mut replica).await;
+    suite::keeps_every_guarantee(&probe, &replica).await;
+    suite::has_every_feature(&probe, &replica).await;
+    suite::survives_kills(&probe, &mut replica).await;
 }
 
 #[tokio::test]

@@ -10,7 +10,7 @@ use crate::tree;
 const NEWEST_WITHIN: u64 = 3 * 3_600;
 
 /// The test programs that these checks run, and neither tier of tests.
-pub(crate) const TEST_PROGRAMS: [&str; 5] = ["scaffold", "tour", "oscar", "sample", "publish"];
+pub(crate) const TEST_PROGRAMS: [&str; 8] = ["scaffold", "tour", "oscar", "nest", "library_projects", "incident", "sample", "publish"];
 
 struct Check {
     step: Step,
@@ -18,7 +18,7 @@ struct Check {
     inputs: &'static [&'static str],
 }
 
-const CHECKS: [Check; 13] = [
+const CHECKS: [Check; 17] = [
     Check {
         step: ("query metadata", || own(&["sqlx-prepare", "--check"])),
         inputs: &[
@@ -55,13 +55,12 @@ const CHECKS: [Check; 13] = [
         step: ("the packages for npm and PyPI", || own(&["packages", "--debug", "--trial"])),
         inputs: &[
             ".github/install.sh",
-            "crates/authoring/src/scaffold/library/vendor.rs",
+            "crates/authoring/src/scaffold/library/vendor",
             "crates/authoring/templates/python/",
             "crates/authoring/templates/typescript/",
             "libraries/python/pyproject.toml",
             "libraries/runners/",
             "libraries/typescript/package.json",
-            "libraries/typescript/scripts/build.ts",
             "libraries/typescript/tsconfig.build.json",
             "xtask/src/dist/libraries.rs",
             "xtask/src/release/packages",
@@ -69,7 +68,9 @@ const CHECKS: [Check; 13] = [
     },
     Check { step: ("lints of the orchestrators in Rust", orchestrators), inputs: &["bench/orchestrators/rust/"] },
     Check {
-        step: ("a new project and the tutorial", || test("scaffold", &["--test-threads=2", "--skip", "production::"])),
+        step: ("a new project and the tutorial", || {
+            test("scaffold", &["--test-threads=2", "--skip", "production::", "--skip", "existing::"])
+        }),
         inputs: &[
             "crates/contracts-derive/",
             "crates/authoring/src/scaffold",
@@ -77,6 +78,20 @@ const CHECKS: [Check; 13] = [
             "crates/authoring/templates/",
             "crates/meshctl/tests/scaffold",
             "docs/tutorial",
+        ],
+    },
+    Check {
+        step: ("existing applications", || test("scaffold", &["--test-threads=2", "existing::"])),
+        inputs: &[
+            "crates/authoring/src/scaffold/application",
+            "crates/authoring/src/scaffold/library/vendor",
+            "crates/authoring/templates/application/",
+            "crates/meshctl/tests/scaffold/existing",
+            "libraries/python/pyproject.toml",
+            "libraries/python/src/sagamesh/alembic.py",
+            "libraries/python/src/sagamesh/testing/_server.py",
+            "libraries/typescript/package.json",
+            "libraries/typescript/src/testing/meshctl.ts",
         ],
     },
     Check {
@@ -96,6 +111,32 @@ const CHECKS: [Check; 13] = [
     Check {
         step: ("an application that we did not write", || test("oscar", &[])),
         inputs: &["crates/meshctl/tests/oscar.rs", "examples/oscar/", "libraries/python/src/"],
+    },
+    Check {
+        step: ("projects in TypeScript and Python", || test("library_projects", &["--test-threads=3"])),
+        inputs: &[
+            "crates/authoring/src/contracts",
+            "crates/authoring/src/scaffold",
+            "crates/authoring/templates/",
+            "crates/explore/src/",
+            "docs/guides/teams.md",
+            "libraries/",
+            "tests/libraries/projects/",
+            "tests/projects/contested/",
+        ],
+    },
+    Check {
+        step: ("an application on NestJS", || test("nest", &[])),
+        inputs: &[
+            "crates/meshctl/tests/nest.rs",
+            "examples/nest/",
+            "libraries/typescript/src/adapters/typeorm",
+            "libraries/typescript/src/mounts/",
+        ],
+    },
+    Check {
+        step: ("an incident in the observer", || test("incident", &[])),
+        inputs: &["crates/control/src/", "crates/observer/", "tests/observer/incident.rs"],
     },
     Check {
         step: ("a sample of the chaos suite", || test("sample", &["--test-threads=2"])),

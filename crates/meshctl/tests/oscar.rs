@@ -10,6 +10,7 @@ const ALLOCATED: &str = "select num_allocated from partner_stockrecord";
 
 /// A mistake that shows only while a row of Oscar's own tables has a certain value.
 const WEEKS_LEFT: &str = "stock.num_in_stock // stock.low_stock_threshold";
+const FIXED: &str = "stock.num_in_stock // (stock.low_stock_threshold or 1)";
 
 /// A copy of the example, whose services run on servers of their own.
 struct Site {
@@ -73,7 +74,7 @@ impl Site {
 }
 
 #[tokio::test]
-async fn orders_are_accepted_or_cancelled_and_an_incident_replays_from_a_backup() {
+async fn orders_are_accepted_or_cancelled_and_an_incident_becomes_a_test() {
     let site = Site::start().await;
     let Site { project, shop, postgres, .. } = &site;
     until(shop, "select count(*) >= 94 from pg_tables where schemaname = 'public'", true).await;
@@ -90,16 +91,26 @@ async fn orders_are_accepted_or_cancelled_and_an_incident_replays_from_a_backup(
         until(shop, ALLOCATED, 3).await;
     }
 
-    let captured = project.json(0, &format!("capture {failed} --raw -o failed.jsonl")).await;
+    // These are the commands of the page on replay.
+    let captured = project.json(0, "capture --dead shop/1 --raw -o failed.jsonl").await;
     let time = captured["restore_to"].as_str().unwrap().replace('T', " ").replace('Z', "+00");
     let copy = postgres.recover(&backup, &time).await.unwrap();
     project.dump(&copy.url("shop"), "shop.dump").await;
-    let replay = "replay failed.jsonl --from shop=shop.dump";
+    let replay = "replay failed.jsonl --from shop=shop.dump --standalone flows/no_threshold.jsonl --yes";
     project.expect(0, replay).await.assert_printed("the failure is reproduced");
-    project.replace("shop/mesh.py", WEEKS_LEFT, "stock.num_in_stock // (stock.low_stock_threshold or 1)");
-    let fixed = project.expect(1, replay).await;
+    project.replace("shop/mesh.py", WEEKS_LEFT, FIXED);
+    let fixed = project.expect(0, &format!("{replay} --update")).await;
     fixed.assert_printed("replayed: handled\n  the flow was reproduced before");
     fixed.assert_printed("= finished with OrderAccepted");
+
+    let test = project.read("flows/no_threshold.jsonl");
+    assert!(test.len() < 100_000 && test.contains(&failed), "{test}");
+    assert!(["ada@example.org", "High Street", "N1 9GU"].iter().all(|real| !test.contains(real)), "{test}");
+    project.replace("shop/mesh.py", FIXED, WEEKS_LEFT);
+    project.expect(1, "replay flows/no_threshold.jsonl").await.assert_printed("ZeroDivisionError");
+    project.replace("shop/mesh.py", WEEKS_LEFT, FIXED);
+    project.replace("shop/mesh.py", r#"set_status("Accepted")"#, r#"set_status("Cancelled")"#);
+    project.expect(1, "replay flows/no_threshold.jsonl").await.assert_printed("field rows.order_order.status");
 }
 
 #[test]

@@ -84,6 +84,8 @@ def test_any_wsgi_application_keeps_its_other_routes(start_bed: StartBed) -> Non
 
     client = Client(wsgi.application(mesh, own))
     assert (client.put("/items/a%2Fb").json, client.get("/items/a").text) == ("a/b", "mine")
+    below_path = {"SCRIPT_NAME": "/shop", "RAW_URI": "/shop/items/a%2Fb"}
+    assert client.put("/items/a%2Fb", environ_overrides=below_path).json == "a/b"
     assert client.put("/items/a", data=b" " * 300_000).status_code == 413
     assert Client(wsgi.application(mesh)).get("/items/a").status_code == 405
 

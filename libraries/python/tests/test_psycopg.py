@@ -25,6 +25,14 @@ DYING = """
     create constraint trigger in_commit after insert on mesh.outbox initially deferred
     for each row when (new.partition_key = 'commit') execute function die()
 """
+# From the next lost commit on, the database awaits its recovery, as after a restart. A sequence outlasts the rollback.
+RESTARTING = """
+    create sequence public.restarts;
+    create or replace function die() returns trigger language plpgsql as
+    $$begin perform nextval('public.restarts'), pg_terminate_backend(pg_backend_pid()), pg_sleep(60); return new; end$$;
+    create or replace function mesh.awaits_recovery() returns boolean language sql as
+    'select is_called from public.restarts'
+"""
 
 
 def shop(adapter: Adapter) -> Service[Any]:
@@ -49,6 +57,12 @@ def test_values_stay_exact_and_a_failed_apply_is_no_lost_commit(start_bed: Start
     for replayed in (None, "true"):
         answer = post(mesh, "/orders", {"name": "fine"}, bed, headers={"idempotency-key": "a"})
         assert (answer.json, answer.headers.get("idempotency-replayed")) == ({"text": TEXT}, replayed)
+
+    with psycopg.connect(bed.url) as db:
+        db.execute(RESTARTING)
+    for problem in ("outcome-unknown", "unavailable"):
+        answer = post(mesh, "/orders", {"name": "commit"}, bed, headers={"idempotency-key": "restart"})
+        assert (answer.status, answer.json["type"]) == (503, f"urn:mesh:problem:{problem}")
 
 
 @pytest.mark.parametrize("kind", ["Cursor", "ClientCursor", "RawCursor"])

@@ -191,6 +191,8 @@ export async function execute<Db>(request: Accepted<Db>, lost?: LostCommit): Pro
   for (let runs = 1; ; runs++) {
     try {
       const executed = await transact(database, TIMEOUT_MS, run);
+      // A database that has just restarted turns the claim down, which says nothing about the lost commit.
+      if (lost && executed.reply.status === 503 && !executed.replayed) throw lost;
       if (hasEffects) request.hint.send();
       return executed;
     } catch (error) {

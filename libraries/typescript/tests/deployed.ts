@@ -1,4 +1,5 @@
-// The program that deployment.test.ts bundles. Its call and its own route end only once their server has stopped listening.
+// The program that deployment.test.ts bundles. Its call and its own route end only once their server has stopped listening, and
+// the test has sent SIGUSR2.
 
 import { once } from "node:events";
 import type { Server } from "node:http";
@@ -21,6 +22,9 @@ let server: Server;
 async function outlastServer(): Promise<string> {
   console.log("begun");
   while (server.listening) await sleep(20);
+  const released = once(process, "SIGUSR2");
+  console.log("draining");
+  await released;
   return "finished";
 }
 

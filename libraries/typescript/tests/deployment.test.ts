@@ -37,7 +37,7 @@ const cases = [
   { title: "an application with its own shutdown", env: { OWN_SHUTDOWN: "1" }, code: 7 },
 ];
 for (const { title, env, code } of cases) {
-  await test(`${title} drains at SIGTERM, and its bundle keeps the trace`, { timeout: 120_000 }, async (t) => {
+  await test(`${title} drains at a repeated SIGTERM, and its bundle keeps the trace`, { timeout: 120_000 }, async (t) => {
     const child = spawn(process.execPath, [program], {
       env: { ...env, MESH_LISTEN: "127.0.0.1:0" },
       stdio: ["ignore", "pipe", "inherit"],
@@ -50,6 +50,9 @@ for (const { title, env, code } of cases) {
     const responses = [fetch(`${url}/own`), fetch(`${url}/mesh/subscribers/mail`, { method: "POST", body })];
     for (const _ of responses) assert.equal((await lines.next()).value, "begun");
     child.kill("SIGTERM");
+    for (const _ of responses) assert.equal((await lines.next()).value, "draining");
+    child.kill("SIGTERM");
+    child.kill("SIGUSR2");
     const [own, called = ""] = await Promise.all(responses.map(async (response) => (await response).text()));
     assert.equal(own, "finished");
     assert.equal(JSON.parse(called).effects[0].key, TRACE);

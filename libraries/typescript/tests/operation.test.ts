@@ -120,14 +120,17 @@ await test("a problem rolls back, an error's text stays in the log, and a lost r
 });
 
 await test("a lost commit stays in doubt if the runs that should resolve it fail", async () => {
-  const { mesh, answers } = recorded();
-  answers.commit = () => {
-    answers.claim_request = () => assert.fail(postgresError("57P01"));
-    assert.fail(new Error("closed"));
-  };
-  mesh.operation("POST /orders", z.undefined(), {}, () => undefined);
-  const { status, body } = await send(mesh, "POST /orders", undefined, { "idempotency-key": "k" });
-  assert.deepEqual([status, body.type], [503, "urn:mesh:problem:outcome-unknown"]);
+  const unverified = { replayed: false, reply: { status: 503, body: { type: "urn:mesh:problem:unavailable" } } };
+  for (const claim of [() => assert.fail(postgresError("57P01")), () => unverified]) {
+    const { mesh, answers } = recorded();
+    answers.commit = () => {
+      answers.claim_request = claim;
+      assert.fail(new Error("closed"));
+    };
+    mesh.operation("POST /orders", z.undefined(), {}, () => undefined);
+    const { status, body } = await send(mesh, "POST /orders", undefined, { "idempotency-key": "k" });
+    assert.deepEqual([status, body.type], [503, "urn:mesh:problem:outcome-unknown"]);
+  }
 });
 
 await test("after a failure of the database, a request has the runs and the response that it has in Rust", async () => {

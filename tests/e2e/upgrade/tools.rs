@@ -209,7 +209,7 @@ async fn observed_flows(meshctl: &Path, folder: &Path, nats: &Nats, postgres: &P
         let mut flow = json!({});
         let state = (row["open"] == false).then_some("state");
         for field in
-            ["flow_id", "key", "kind", "open", "started_at", "event_count", "last_event"].into_iter().chain(state)
+            ["flow_id", "key", "kind", "open", "started_at", "last_event"].into_iter().chain(state)
         {
             flow[field] = row[field].clone();
         }
@@ -218,6 +218,8 @@ async fn observed_flows(meshctl: &Path, folder: &Path, nats: &Nats, postgres: &P
         flow["events"] = events.map(|event| json!([event["id"], event["event_type"], event["time"]])).collect();
         let listed = |field: &str| timeline[field].as_array().into_iter().flatten();
         flow["acts"] = listed("acts").map(|act| json!([act["who"], act["what"], act["reason"]])).collect();
+        // The recordings count acts as events.
+        flow["event_count"] = json!(timeline["flow"]["event_count"].as_u64().map(|it| it + listed("acts").count() as u64));
         flow["started_by"] = listed("started_by").map(|link| link["flow"]["key"].clone()).collect();
         flows.push(flow);
     }

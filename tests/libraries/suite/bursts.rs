@@ -8,7 +8,7 @@ use serde_json::json;
 use testkit::wait;
 
 use super::probe::{Probe, Replica};
-use super::{DJANGO, loans, orders};
+use super::{loans, orders};
 
 const SIZE: usize = 10;
 
@@ -27,10 +27,6 @@ impl Burst {
         let of_steps = "probe_row where kind = 'signed' and key ~ '^burst-signed'";
         until_shared(probe, "signed", of_steps, async |id| sign_unknown_loan(probe, replica, id).await).await;
 
-        // Django gives each request a thread and a connection of its own.
-        if probe.adapter.1 == DJANGO.1 {
-            return Self { orders, loans: Vec::new() };
-        }
         let of_requests = "probe_row where kind = 'loan' and key ~ '^burst-loan'";
         let loans = until_shared(probe, "loan", of_requests, async |id| ask_twice(probe, replica, id).await).await;
         Self { orders, loans }

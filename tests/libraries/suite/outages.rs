@@ -55,6 +55,11 @@ pub(crate) async fn started_without_a_database(adapter: Adapter) -> (Probe, Repl
 pub(crate) async fn short_ones_use_no_attempt(probe: &Probe, replica: &Replica) {
     a_cut_reply_has_one_effect(probe, replica).await;
     a_crash_of_the_server_is_survived(probe, replica).await;
+    assert!(replica.program.is_running());
+}
+
+/// The outages that the server reports with an error of a statement.
+pub(crate) async fn reported_ones_use_no_attempt(probe: &Probe, replica: &Replica) {
     a_panic_in_a_commit_is_an_outage(probe, replica).await;
     a_read_only_database_is_waited_for(probe, replica).await;
     assert!(replica.program.is_running());

@@ -24,7 +24,6 @@ pub(crate) struct Probe {
     pub(crate) postgres: Postgres,
     /// The programs' way to the database, unless a replica has its own.
     pub(crate) link: Proxy,
-    pub(super) adapter: Adapter,
     program: Program,
 }
 
@@ -65,11 +64,11 @@ impl Probe {
     /// Writes the project from the probe's own description, and migrates its database.
     pub(crate) async fn prepare(
         (mut project, folder): (Project, PathBuf),
-        Adapter(language, adapter): Adapter,
+        Adapter(_, adapter): Adapter,
         command: &[&str],
         switches: &[&str],
     ) -> Self {
-        if matches!(language, Language::TypeScript) {
+        if command == Language::TypeScript.probe() {
             bundle_probe(&project, &folder, adapter).await;
         }
         let env = Vec::from_iter(switches.iter().map(|name| (*name, "1")).chain([("PROBE_ADAPTER", adapter)]));
@@ -96,7 +95,13 @@ impl Probe {
         assert!(migration.wait_exit(PATIENCE).await.unwrap().success(), "{}", migration.log_tail(40));
         let pool = PgPoolOptions::new().acquire_timeout(PATIENCE).connect(&url).await.unwrap();
         let link = Proxy::start(postgres.address()).await.unwrap();
-        Self { project, pool, nats, postgres, link, adapter: Adapter(language, adapter), program }
+        Self { project, pool, nats, postgres, link, program }
+    }
+
+    /// Sets a variable for the programs, the sidecars and the commands that start from now on.
+    pub(crate) fn set_variable(&mut self, name: &'static str, value: &str) {
+        self.program = self.program.clone().env(name, value);
+        self.project.variables.push((name, value.into()));
     }
 
     /// The URL of the database, past any proxy.

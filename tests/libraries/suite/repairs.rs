@@ -1,4 +1,4 @@
-//! Rehearsal, redrive and rebuild, which every adapter has to pass because they end its transaction in their own ways.
+//! Rehearsal, redrive and rebuild.
 
 use rig::execute;
 use serde_json::json;

@@ -5,13 +5,10 @@
 
 mod acts;
 mod adapters;
-mod adoption;
 mod alone;
 mod compatibility;
-mod contested;
 mod edits;
 mod failovers;
-mod generated;
 mod incidents;
 mod languages;
 mod lone;
@@ -24,9 +21,10 @@ mod retention;
 mod sagas;
 mod sidecar;
 mod starts;
+#[expect(dead_code, reason = "the other test programs use the rest")]
 #[path = "../suite/mod.rs"]
 mod suite;
-mod teams;
+mod supervisor;
 mod tickets;
 mod timing;
 

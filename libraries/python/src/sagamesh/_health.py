@@ -5,7 +5,7 @@ import logging
 from contextlib import suppress
 from typing import Any
 
-from . import _threads
+from . import _greenlets, _threads
 from ._adapter import Adapter
 from ._database import Database, Rollback, run
 from ._effects import Emitter
@@ -24,6 +24,8 @@ log = logging.getLogger("sagamesh")
 
 
 async def health(service: Registry[Any]) -> Response:
+    if why := _greenlets.why_unable():
+        return Response.text(503, why)
     if not any(map(_has_transaction, service._emitters.values())):
         return Response(204)
     if not isinstance(service.database, Adapter):

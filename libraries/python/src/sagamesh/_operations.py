@@ -21,6 +21,7 @@ from pydantic_core import from_json
 from ._attempt import HangUp
 from ._batch import Member, Scope
 from ._batcher import Batcher
+from ._build import BUILD
 from ._credentials import digest
 from ._database import InThread, Rollback, call, in_context, invoke, run
 from ._effects import Tx
@@ -118,15 +119,19 @@ class Invocation:
     async def respond(self) -> Response:
         try:
             return await self.execute()
-        except self.host.answered_errors:
-            raise
         except Exception as error:
+            # The application's own handler for a database's errors cannot know that a commit may have happened.
+            if isinstance(error, self.host.answered_errors) and not self._may_be_done:
+                raise
             return Response.of_problem(self._problem(error))
 
     async def execute(self) -> Response:
         with continued(self.request.headers):
             result = await (self._gather() if self._can_share() else self._settle())
             reply = result["reply"]
+            # A database that has just restarted turns the claim down, which says nothing about the lost commit.
+            if self._may_be_done and reply["status"] == 503 and not result.get("replayed"):
+                raise OutcomeUnknown()
             response = Response.of_reply(reply)
             preferred = wait_seconds(self.request.headers.get("prefer", ""))
             seconds = preferred or min(self.operation.wait_seconds, _WAIT_SECONDS_MAX)
@@ -247,6 +252,7 @@ class Invocation:
             "credentials": given.credentials,
             "recorded": operation.recorded and is_recorded,
             "rerun": self.rerun,
+            **BUILD,
         }
         # The body goes as the client wrote it, so that a decimal keeps its digits.
         return dumps_with_raw(fields, "body", given.body)

@@ -8,7 +8,7 @@ from types import ModuleType
 from typing import Any, Concatenate, ParamSpec, TypeVar, Unpack
 from uuid import UUID
 
-from . import _command, _main_module
+from . import _command, _greenlets, _main_module
 from ._annotations import dashed
 from ._database import Database, Db, call, drive, run
 from ._durations import required_duration
@@ -90,6 +90,7 @@ class Service(Registry[Db]):
             batch: The default of `batch` for its subscribers and saga steps, from 1 to 256, and 256 without it. With 1,
                 each delivery has its own transaction. An operation shares only if it sets `batch` itself.
         """
+        _greenlets.refuse_worker(name)
         super().__init__(name, database, events, batch)
         self._schema = Path(schema) if schema else None
         _main_module.register_under_its_name()

@@ -1,7 +1,7 @@
 """Serves a service inside a WSGI application.
 
 A request holds one of the server's threads until it is answered, also while it waits for an outcome. So give the
-server several, as with `gunicorn --threads 16`.
+server several, as with `gunicorn --threads 16`. Workers of gevent and eventlet are refused.
 """
 
 import asyncio
@@ -96,6 +96,7 @@ def path_of(environ: WSGIEnvironment) -> str:
     """The raw path if the server has kept it, which leaves an encoded slash inside its parameter."""
     path: str = environ.get("PATH_INFO", "")
     raw: str = (environ.get("RAW_URI") or environ.get("REQUEST_URI") or "").partition("?")[0]
+    raw = raw.removeprefix(quote(environ.get("SCRIPT_NAME", ""), encoding="latin-1"))
     return raw if unquote(raw, "latin-1") == path else quote(path.encode("latin-1"))
 
 

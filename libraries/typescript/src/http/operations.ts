@@ -1,6 +1,7 @@
 // Answers the public requests of operations.
 
 import { submit } from "../batch/requests.ts";
+import { BUILD } from "../build.ts";
 import type { Context } from "../effects.ts";
 import { BadKey, Reject, RetryAfter } from "../errors.ts";
 import { Busy, LostCommit, Outage, serverError } from "../failure.ts";
@@ -36,7 +37,7 @@ export async function accept<Db>(
   const { json, removed } = redact(operation.secrets(), { "mesh.path": submission.path, "mesh.body": submission.body });
   const key = submission.idempotency_key;
   const caller = head && key !== undefined ? await identify(operation, head, key, removed) : {};
-  const fields = { operation: name, route, recorded: options.recorded ?? true, ...submission };
+  const fields = { operation: name, route, recorded: options.recorded ?? true, ...submission, ...BUILD };
   const unscopedClaim = removed.length > 0 ? JSON.stringify({ ...fields, recorded: false }) : undefined;
   const redacted = unscopedClaim === undefined ? undefined : (JSON.parse(json) as Record<string, unknown>);
   const input = redacted && { path: redacted["mesh.path"], body: redacted["mesh.body"] };

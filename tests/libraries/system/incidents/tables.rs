@@ -7,7 +7,7 @@ use super::{Incident, Language, assert_reports};
 const SCHEMA: &str = "
     create table if not exists category (id integer primary key);
     create table if not exists price (id integer primary key, category integer not null references category, list_price integer,
-                                      terms jsonb not null);
+                                      terms jsonb not null, review jsonb, rebate json);
     create table if not exists account (id integer primary key, balance integer not null);
     create table if not exists entry (number serial primary key, id integer references account, amount integer);
     create or replace function book() returns trigger language plpgsql
@@ -23,9 +23,10 @@ const SCHEMA: &str = "
     drop policy if exists own on credit;
     create policy own on credit using (tenant = current_setting('app.tenant', true));
     create table if not exists history (id integer primary key);
+    create table if not exists setting (id integer primary key);
     create table if not exists product (id integer primary key);
 
-    create or replace function priced(integer) returns text language sql as 'select list_price || terms::text from price';
+    create or replace function priced(integer) returns text language sql as 'select list_price || terms::text || review::text || (rebate is null) from price';
     create or replace function booked(integer) returns text language sql as 'select balance from account';
     create or replace function planned(integer) returns text language sql as 'select cents from plan';
     create or replace function invoiced(integer) returns text language sql as 'insert into invoice values ($1) returning number';
@@ -35,7 +36,7 @@ const SCHEMA: &str = "
     create or replace function fragile(integer) returns text language sql as 'select 1 / $1';";
 
 const ROWS: &str = "
-    insert into category values (7); insert into price values (1, 7, 500, 'null');
+    insert into category values (7); insert into price values (1, 7, 500, 'null', 'null', null);
     insert into account values (1, 0); insert into entry (id, amount) values (1, 50);
     update plan set cents = 600;
     insert into invoice (id) select generate_series(2, 41);
@@ -50,11 +51,25 @@ for table in ["price", "account", "entry", "plan", "invoice", "credit"]:
 mesh.capture("history", as_found=True)
 mesh.capture("customer", keys={"id": "product_id"}, as_found=True, personal=["given", "family", "address", "network"])"#;
 
+/// The program reads a table as it starts. That session reports its counters only while the step of `unnamed` runs.
+const AT_THE_START: [(&str, &str); 2] = [
+    (
+        "    mesh.main()",
+        r#"    import os, sys, psycopg
+    if sys.argv[-1] not in ["describe", "migrate"]:
+        early = psycopg.connect(os.environ["MESH_DATABASE_URL"], autocommit=True)
+        early.execute("select from setting")
+    mesh.main()"#,
+    ),
+    ("    call = ", "    question.id == 'unnamed' and early.execute('select pg_stat_force_next_flush()')\n    call = "),
+];
+
 pub(super) const PLACE_OF_TABLES: &str = "# A test names its tables here.";
 
 #[tokio::test]
 async fn named_tables_load_as_they_were_found_and_what_they_lack_is_reported() {
-    let incident = Incident::start_with(Language::Python, "answers.py", SCHEMA, &[(PLACE_OF_TABLES, NAMED)]).await;
+    let edits = [(PLACE_OF_TABLES, NAMED), AT_THE_START[0], AT_THE_START[1]];
+    let incident = Incident::start_with(Language::Python, "answers.py", SCHEMA, &edits).await;
     let project = &incident.probe.project;
     incident.execute(ROWS).await;
     let whole = ["priced", "booked", "planned", "invoiced", "known"];
@@ -71,6 +86,7 @@ async fn named_tables_load_as_they_were_found_and_what_they_lack_is_reported() {
     assert_reports(&report, "hidden", &[": cannot tell", "lacks the table credit"]);
     let line = r#"mesh.capture("product", keys={"id": "product_id"}, as_found=True)"#;
     assert_reports(&report, "unnamed", &[": cannot tell", "--from probe=DUMP", line]);
+    assert!(!report.contains("the table setting"), "{report}");
     let noted = project.read("flow.jsonl");
     project.expect(4, "replay flow.jsonl --update").await.assert_printed("was not updated");
     assert_eq!(project.read("flow.jsonl"), noted);

@@ -22,7 +22,8 @@ const PRISMA: &str = "7.5.0";
 /// Unlike pip, uv can prefer the lowest versions.
 const UV: &str = "uv==0.14.0\n";
 /// The beginnings of the names of packages that only the Python library's tests need. They keep their usual versions.
-const TEST_TOOLS: [&str; 6] = ["asyncpg", "Flask-SQLAlchemy", "flit_core", "opentelemetry-", "psycopg2", "pytest"];
+const TEST_TOOLS: [&str; 8] =
+    ["asyncpg", "Flask-SQLAlchemy", "flit_core", "gevent", "gunicorn", "opentelemetry-", "psycopg2", "pytest"];
 /// Packages that the tests need in versions that fit the oldest drivers. Flask 2.3.0's test client fails with a current Werkzeug.
 const CONTEMPORARIES: &str = "alembic>=1.12\nwerkzeug>=2.3\n";
 

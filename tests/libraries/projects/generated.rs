@@ -4,11 +4,10 @@
 use std::fs;
 use std::os::unix::fs::symlink;
 
-use rig::{Project, checkout};
+use rig::{Project, checkout, library};
 use testkit::install;
 
-use super::packages::node_tests_pass;
-use crate::suite::language::{Language, add_to_python_path, empty_project, succeeds};
+use crate::suite::language::{Language, add_to_python_path, empty_project, node_tests_pass, succeeds};
 
 const ADDITIONS: [&str; 4] = [
     "new event ReviewPosted --service hotels --key trip_id --no-sync",
@@ -40,8 +39,7 @@ async fn sync_and_extend(project: &Project) {
 #[tokio::test]
 async fn a_typescript_project_passes_its_checks_and_tests() {
     let project = trip(Language::TypeScript).await;
-    fs::create_dir(project.root.join("node_modules")).unwrap();
-    symlink("../vendor/sagamesh", project.root.join("node_modules/sagamesh")).unwrap();
+    library::unpack(&project.root);
     sync_and_extend(&project).await;
     node_tests_pass(&project, &project.root, "$(ls *.test.ts | grep -v explore)").await;
     succeeds(&project, &project.root, "tsc").await;
@@ -62,18 +60,14 @@ async fn a_typescript_project_passes_its_checks_and_tests() {
 #[tokio::test]
 async fn a_python_project_passes_its_checks_and_tests() {
     let mut project = trip(Language::Python).await;
-    let (library, tools) = (
-        project.root.join("vendor/sagamesh/src"),
-        install::python_packages(&pinned("requirements.txt")).await.unwrap(),
-    );
+    let tools = install::python_packages(&pinned("requirements.txt")).await.unwrap();
+    let library = library::unpack(&project.root);
     add_to_python_path(&mut project, library);
     let python = succeeds(&project, &project.root, "python3 -c 'import sys; print(sys.executable)'").await;
     project.write(".venv/bin/python", &format!("#!/bin/sh\nexec '{}' \"$@\"\n", python.trim()));
     succeeds(&project, &project.root, "chmod +x .venv/bin/python").await;
     sync_and_extend(&project).await;
-    // Only an installed library registers its plugin.
-    let pytest = "python3 -m pytest --quiet -p sagamesh.testing.plugin --ignore tests/test_explore.py";
-    succeeds(&project, &project.root, pytest).await;
+    succeeds(&project, &project.root, "python3 -m pytest --quiet --ignore tests/test_explore.py").await;
 
     let ruff = tools.join("bin/ruff").display().to_string();
     add_to_python_path(&mut project, tools);

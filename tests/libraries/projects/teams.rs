@@ -17,7 +17,7 @@ use testkit::{Nats, NatsOptions};
 use crate::MESHCTL;
 use crate::suite::language::{empty_project, succeeds};
 
-const BY_HAND: &str = "tests/libraries/system/teams/by_hand.sh";
+const BY_HAND: &str = "tests/libraries/projects/teams/by_hand.sh";
 const READ_ONLY: &str = "reports-read-only";
 const BUILD: &str = "1.4.0-rc.1";
 

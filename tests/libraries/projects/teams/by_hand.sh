@@ -6,8 +6,9 @@ here=$(dirname "$0")
 use_installed_python() {
     : > build.sh
     mkdir -p .venv/bin
+    python3 -m zipfile -e vendor/sagamesh-*.whl .venv/library
     python=$(python3 -c 'import sys; print(sys.executable)')
-    printf '#!/bin/sh\nPYTHONPATH="vendor/sagamesh/src:$PYTHONPATH" exec "%s" "$@"\n' "$python" > .venv/bin/python
+    printf '#!/bin/sh\nPYTHONPATH=".venv/library:$PYTHONPATH" exec "%s" "$@"\n' "$python" > .venv/bin/python
     chmod +x .venv/bin/python
 }
 
@@ -38,8 +39,8 @@ END
 
     cd ../bank
     : > build.sh
-    mkdir node_modules
-    ln -s ../vendor/sagamesh node_modules/sagamesh
+    mkdir -p node_modules/sagamesh
+    tar -xzf vendor/sagamesh-*.tgz --strip-components=1 -C node_modules/sagamesh
     meshctl contracts pull ../shop --no-sync
     meshctl new subscriber charge --service bank --on shop.placed --no-sync
     meshctl new subscriber refund --service bank --on shop.charge_unneeded --no-sync
