@@ -10,6 +10,7 @@ use super::report::{self, Report};
 use super::send::Sent;
 use super::service_url;
 use super::watch::{EventsByFlow, Seen};
+use crate::commands::shop::http::{OutcomeUnknown, Shop};
 
 /// 2026-01-31T09:30:00.000Z
 const START_MS: i64 = 1_769_851_800_000;
@@ -143,7 +144,7 @@ async fn a_request_that_may_have_been_done_is_not_called_refused() {
         let shop = Shop::at(&format!("http://{}", listener.local_addr().unwrap())).unwrap();
         tokio::spawn(axum::serve(listener, axum::Router::new().route("/orders/{id}/cancel", answer)).into_future());
         let error = shop.cancel(Uuid::nil(), "key").await.unwrap_err().context("an order");
-        assert_eq!(error.is::<crate::commands::shop::http::OutcomeUnknown>(), is_unknown, "{error:#}");
+        assert_eq!(error.is::<OutcomeUnknown>(), is_unknown, "{error:#}");
     }
     let report = Report::new(Vec::new(), Vec::new(), &EventsByFlow::new(), Duration::from_secs(1));
     let report = report.with_unknown(vec!["an order".to_owned()]);
