@@ -15,8 +15,11 @@ export type { MountOptions };
  * To authenticate the operations, mount `{ only: "sidecar" }`, then your authentication, and then `{ only: "operations"
  * }`.
  */
-export function middleware<Db>(service: Service<Db>, options: MountOptions = {}) {
-  return (request: IncomingMessage, response: ServerResponse, next: (error?: unknown) => void): void => {
+export function middleware<Db>(
+  service: Service<Db>,
+  options: MountOptions = {},
+): (request: IncomingMessage, response: ServerResponse, next: (error?: unknown) => void) => void {
+  return (request, response, next) => {
     const serve = route(service.registry, request.method ?? "", request.url ?? "", options);
     if (!serve) return next();
     serve(requestOf(request))
@@ -26,7 +29,6 @@ export function middleware<Db>(service: Service<Db>, options: MountOptions = {})
 }
 
 /** Lets named publishers record their requests. It comes before your body parser and your authentication. */
-export function recordRequests() {
-  return (request: IncomingMessage, response: ServerResponse, next: () => void): void =>
-    new Incoming(request, response, request).serve(next);
+export function recordRequests(): (request: IncomingMessage, response: ServerResponse, next: () => void) => void {
+  return (request, response, next) => new Incoming(request, response, request).serve(next);
 }
