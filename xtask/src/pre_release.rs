@@ -10,7 +10,8 @@ use crate::tree;
 const NEWEST_WITHIN: u64 = 3 * 3_600;
 
 /// The test programs that these checks run, and neither tier of tests.
-pub(crate) const TEST_PROGRAMS: [&str; 8] = ["scaffold", "tour", "oscar", "nest", "library_projects", "incident", "sample", "publish"];
+pub(crate) const TEST_PROGRAMS: [&str; 8] =
+    ["scaffold", "tour", "oscar", "nest", "library_projects", "incident", "sample", "publish"];
 
 struct Check {
     step: Step,

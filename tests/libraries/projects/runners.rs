@@ -15,7 +15,8 @@ async fn the_package_serves_node_without_a_loader_and_jest_and_vitest() {
     succeeds(&project, &project.root, &copy).await;
     rig::library::unpack(&project.root);
     // With two copies, a `Reject` of one would be an unknown error to the other.
-    let has_one_copy = r#"node -e "import('sagamesh').then((it) => assert.equal(it.Reject, require('sagamesh').Reject))""#;
+    let has_one_copy =
+        r#"node -e "import('sagamesh').then((it) => assert.equal(it.Reject, require('sagamesh').Reject))""#;
     for line in [has_one_copy, "jest --cacheDirectory ../jest", "vitest run --globals"] {
         succeeds(&project, &project.root, line).await;
     }

@@ -46,7 +46,10 @@ pub(super) fn keep(
 /// Adds a step if git ignores a path that belongs into the repository.
 pub(super) fn name_if_ignored(root: &Path, path: &Path, progress: &mut Progress) {
     if is_ignored(root, path) {
-        progress.leave(format!("Git ignores {}, which you have to commit. Make an exception for it.", relative(root, path)));
+        progress.leave(format!(
+            "Git ignores {}, which you have to commit. Make an exception for it.",
+            relative(root, path)
+        ));
     }
 }
 

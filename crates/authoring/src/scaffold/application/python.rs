@@ -51,7 +51,8 @@ pub(super) fn adopt(
     let home = package.as_ref().filter(|_| !is_django);
     let folder = home.map_or(Path::new(""), |package| &package.folder);
     let module = home.map_or_else(|| "mesh_service".to_owned(), |package| format!("{}.mesh_service", package.name));
-    let service = if is_django { with_django(name, &python) } else { without_django(application, name, &python, &module) };
+    let service =
+        if is_django { with_django(name, &python) } else { without_django(application, name, &python, &module) };
     changes.create(folder.join("mesh_service.py"), service.code);
     let types = toml::Value::from(&*folder.join("mesh_events.py").to_string_lossy());
 
@@ -67,7 +68,11 @@ pub(super) fn adopt(
         changes.edit(packaging::FILE, |text| packaging::with_library_for_poetry(text, &path, service.extras))?;
     }
     let is_built = pyproject.has_build_system() || !manager.has_lock_file();
-    let naming_step = if is_built { packaging::name_packages(application, &pyproject, package.as_ref(), &mut changes)? } else { None };
+    let naming_step = if is_built {
+        packaging::name_packages(application, &pyproject, package.as_ref(), &mut changes)?
+    } else {
+        None
+    };
 
     let report = application.write(changes, name, &format!("{}{SUBSCRIBERS}types = {types}\n", service.keys))?;
     manager.install(application, &path, service.extras, progress)?;
@@ -99,9 +104,10 @@ fn with_django(name: &str, python: &[&str]) -> Service {
 
 fn without_django(application: &Application, name: &str, python: &[&str], module: &str) -> Service {
     let has_alembic = application.has("alembic.ini");
-    let has_flask_migrate =
-        application.has("migrations/alembic.ini") && application.mentions("flask") && application.mentions("migrate");
-    let has_sqlalchemy = has_alembic || has_flask_migrate || application.mentions("sqlalchemy");
+    // Flask-Migrate brings SQLAlchemy along, also before the application has its first migration.
+    let needs_flask_migrate = application.manifests.to_lowercase().replace('_', "-").contains("flask-migrate");
+    let has_flask_migrate = needs_flask_migrate && application.has("migrations/alembic.ini");
+    let has_sqlalchemy = has_alembic || needs_flask_migrate || application.mentions("sqlalchemy");
     let (extra, adapter) = if has_sqlalchemy { ("sqlalchemy", "SQLAlchemy") } else { ("psycopg", "Psycopg") };
 
     let mut steps = Vec::new();
@@ -119,7 +125,9 @@ fn without_django(application: &Application, name: &str, python: &[&str], module
         steps.push(MIGRATE_OURS.to_owned());
     } else if has_flask_migrate {
         keys += &command("migrate", python, &["-m", "sagamesh.alembic", "flask", "db", "upgrade"]);
-        steps.push("`migrate` in mesh.toml runs `flask db upgrade`. If your `flask` needs `--app`, add it there.".to_owned());
+        steps.push(
+            "`migrate` in mesh.toml runs `flask db upgrade`. If your `flask` needs `--app`, add it there.".to_owned(),
+        );
     } else {
         steps.push(SET_MIGRATE.to_owned());
     }

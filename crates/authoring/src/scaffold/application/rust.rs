@@ -110,7 +110,9 @@ impl Package {
             serde_json::from_slice(&listed.stdout).context("cannot read what `cargo metadata` printed")?;
         let own = packages.into_iter().find(|package| package.manifest_path.parent() == Some(&application.root));
         own.ok_or_else(|| {
-            Failure::usage("this Cargo.toml is a workspace's: run `meshctl init` in the folder of the program's package")
+            Failure::usage(
+                "this Cargo.toml is a workspace's: run `meshctl init` in the folder of the program's package",
+            )
         })
     }
 

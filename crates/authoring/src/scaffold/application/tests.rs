@@ -98,7 +98,10 @@ fn an_application_on_nest_is_sent_to_its_guide_and_its_migrations_are_asked_for(
 fn python_and_its_migrations_are_those_that_the_repository_shows() {
     let flask = ("requirements.txt", "\u{feff}Flask\r\nFlask-Migrate\r\n");
     let cases: [(Files<'_>, Option<&str>); 5] = [
-        (&[LEDGER, ("uv.lock", ""), ("alembic.ini", "")], Some("uv run --no-sync python -m sagamesh.alembic upgrade head")),
+        (
+            &[LEDGER, ("uv.lock", ""), ("alembic.ini", "")],
+            Some("uv run --no-sync python -m sagamesh.alembic upgrade head"),
+        ),
         (&[LEDGER, ("poetry.lock", ""), ("manage.py", "")], Some("poetry run python manage.py migrate")),
         (&[flask, ("migrations/alembic.ini", "")], Some("python3 -m sagamesh.alembic flask db upgrade")),
         (&[flask, ("venv/bin/python", ""), ("manage.py", "")], Some("venv/bin/python manage.py migrate")),
@@ -110,6 +113,14 @@ fn python_and_its_migrations_are_those_that_the_repository_shows() {
         assert_eq!(adopted.steps.contains("set `migrate`"), migrate.is_none());
         assert!(!adopted.read(FILE).contains("runserver"));
     }
+}
+
+#[test]
+fn flask_migrate_means_sqlalchemy_also_before_the_first_migration() {
+    let adopted = Adopted::new(&[("requirements.txt", "flask\nflask_migrate\n")]);
+    assert!(adopted.read("mesh_service.py").contains("SQLAlchemy()"));
+    adopted.assert_step("[sqlalchemy,server]");
+    adopted.assert_step("set `migrate`");
 }
 
 #[test]
@@ -160,7 +171,8 @@ fn a_commit_has_the_library_and_nothing_else_that_was_ignored() {
 #[test]
 fn a_dockerfile_is_given_the_line_that_copies_the_library() {
     Adopted::new(&[LEDGER, ("Dockerfile", "")]).assert_step("COPY vendor/ vendor/");
-    let workspace = [("pnpm-workspace.yaml", ""), ("pnpm-lock.yaml", ""), ("api.Dockerfile", ""), ("api/package.json", "{}")];
+    let workspace =
+        [("pnpm-workspace.yaml", ""), ("pnpm-lock.yaml", ""), ("api.Dockerfile", ""), ("api/package.json", "{}")];
     let adopted = Adopted::in_folder("api", &workspace).unwrap();
     adopted.assert_step("If ../api.Dockerfile installs");
     adopted.assert_step("COPY api/vendor/ api/vendor/");

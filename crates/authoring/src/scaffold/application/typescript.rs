@@ -21,8 +21,11 @@ use crate::scaffold::{fill, template};
 use manager::Manager;
 
 /// The packages of ORMs, each with the module of its adapter and the guide that shows it.
-const ADAPTERS: [(&str, &str, &str); 3] =
-    [("@prisma/client", "prisma", "typescript"), ("drizzle-orm", "drizzle", "typescript"), ("typeorm", "typeorm", "nest")];
+const ADAPTERS: [(&str, &str, &str); 3] = [
+    ("@prisma/client", "prisma", "typescript"),
+    ("drizzle-orm", "drizzle", "typescript"),
+    ("typeorm", "typeorm", "nest"),
+];
 /// The web frameworks, each with its mount and the call that takes it.
 const MOUNTS: [(&str, &str, &str); 2] =
     [("express", "middleware", "app.use"), ("fastify", "plugin", "await app.register")];
@@ -133,7 +136,9 @@ impl Manifest {
         progress.leave(SET_MIGRATE);
         // An application on NestJS often lists Express or Fastify too.
         if self.has("@nestjs/core") {
-            progress.leave("Import `MeshModule.forRoot(mesh)` of sagamesh/nest into your module; docs/guides/nest.md shows it.");
+            progress.leave(
+                "Import `MeshModule.forRoot(mesh)` of sagamesh/nest into your module; docs/guides/nest.md shows it.",
+            );
             progress.leave(SET_COMMAND);
         } else if let Some((framework, mount, add)) = MOUNTS.into_iter().find(|(framework, ..)| self.has(framework)) {
             progress.leave(format!(

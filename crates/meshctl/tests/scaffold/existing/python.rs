@@ -36,16 +36,19 @@ const PUBLISHING_TEST: &str = r#"import os
 from sagamesh.sqlalchemy import engine_url
 from sagamesh.testing import prepare_database
 from sqlalchemy import create_engine
+from sqlalchemy.orm import Session
 from store.mesh_service import Sold, till
 def test_a_sale():
     url = os.environ["TEST_DATABASE_URL"]
     prepare_database("store", url)
-    with create_engine(engine_url(url)).begin() as db, till.within(db) as tx:
+    with Session(create_engine(engine_url(url))) as db, db.begin(), till.within(db) as tx:
         tx.publish(Sold(sale="s1"))
 "#;
 
 fn manifest(name: &str, dependencies: &str, rest: &str) -> String {
-    format!("[project]\nname = \"{name}\"\nversion = \"1.0\"\nrequires-python = \">=3.11,<4\"\ndependencies = [{dependencies}]\n{rest}")
+    format!(
+        "[project]\nname = \"{name}\"\nversion = \"1.0\"\nrequires-python = \">=3.11,<4\"\ndependencies = [{dependencies}]\n{rest}"
+    )
 }
 
 /// A test of `unittest` that imports a module.

@@ -18,7 +18,8 @@ sqlx.workspace = true
 tokio = { version = "1", features = ["full"] }
 "#;
 
-const TEST: &str = "#[test]\nfn it_runs() { assert!(Path::new(\"Cargo.toml\").exists()); }\n#[cfg(test)]\nuse std::path::Path;\n";
+const TEST: &str =
+    "#[test]\nfn it_runs() { assert!(Path::new(\"Cargo.toml\").exists()); }\n#[cfg(test)]\nuse std::path::Path;\n";
 
 /// It has our lock file, profiles and features, so that it reuses our compiled dependencies.
 fn workspace() -> Generated {

@@ -29,7 +29,9 @@ impl Manager {
             (true, true) => None,
             (true, false) => Some(Self::Uv(application.root.clone())),
             (false, true) => Some(Self::Poetry),
-            (false, false) => application.folders_upwards().into_iter().find(is_workspace).map(|it| Self::Uv(it.into())),
+            (false, false) => {
+                application.folders_upwards().into_iter().find(is_workspace).map(|it| Self::Uv(it.into()))
+            }
         };
         let environment = || ENVIRONMENTS.into_iter().find(|python| application.has(python)).map(Self::Environment);
         locked.or_else(environment).unwrap_or(Self::Unknown)
@@ -94,7 +96,8 @@ fn install_with_pip(
     requirement: &str,
     progress: &mut Progress,
 ) -> anyhow::Result<()> {
-    let installed = output_of(&application.root, application.root.join(python), &["-m", "pip", "list", "--format=freeze"]);
+    let installed =
+        output_of(&application.root, application.root.join(python), &["-m", "pip", "list", "--format=freeze"]);
     let Some(installed) = installed else {
         progress.wait_for(format!("{INSTALL} into the environment of {python}."));
         return Ok(());

@@ -78,7 +78,8 @@ pub(super) fn name_packages(
     changes.edit(FILE, |text| {
         let mut document: DocumentMut = text.parse()?;
         let include = Array::from_iter([name.clone(), format!("{name}.*")]);
-        table_at(&mut document, &["tool", "setuptools", "packages", "find"])?.insert("include", toml_edit::value(include));
+        table_at(&mut document, &["tool", "setuptools", "packages", "find"])?
+            .insert("include", toml_edit::value(include));
         Ok(document.to_string())
     })?;
     Ok(None)
@@ -87,7 +88,8 @@ pub(super) fn name_packages(
 fn is_left_to_setuptools(application: &Application, pyproject: &Pyproject) -> bool {
     let backend = pyproject.get(&["build-system", "build-backend"]).and_then(Item::as_str);
     let scripts = ["setup.py", "setup.cfg"].map(|file| read(&application.root.join(file)).unwrap_or_default());
-    let is_package = pyproject.get(&["project"]).is_some() || pyproject.has_build_system() || application.has("setup.py");
+    let is_package =
+        pyproject.get(&["project"]).is_some() || pyproject.has_build_system() || application.has("setup.py");
     let is_named = ["packages", "py-modules", "package-dir"].into_iter().any(|key| {
         let is_in_script = scripts.iter().any(|script| script.contains(&key.replace('-', "_")));
         is_in_script || pyproject.get(&["tool", "setuptools", key]).is_some()
