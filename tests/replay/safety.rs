@@ -1,7 +1,7 @@
 //! A replay touches nothing outside its sandbox, and leaves nothing behind.
 
 use std::fs;
-use std::io::ErrorKind;
+use std::io::{ErrorKind, Write};
 use std::net::TcpListener;
 use std::os::unix::fs::symlink;
 use std::process::{Command, Stdio};
@@ -85,6 +85,17 @@ async fn a_service_reaches_only_the_mocks_of_replay_env_unless_the_user_agrees()
     let agreed = rig::expect(0, without_namespaces(&["--network", "prefer-isolated"])).await;
     agreed.assert_printed("warning: the sandbox cannot have a network of its own");
     assert!(provider.accept().is_ok());
+}
+
+#[tokio::test]
+async fn ctrl_c_ends_a_replay_that_is_still_reading_its_file() {
+    let (project, (reader, mut log)) = (project::loyalty(), std::io::pipe().unwrap());
+    let mut replay = project.meshctl(&["replay", "--dry", "/dev/stdin"]).stdin(reader).spawn().unwrap();
+    // This is more than a pipe holds, so the replay has begun to read when it returns. The log never ends.
+    log.write_all(format!("{{\"id\":\"{}\"}}\n", "a".repeat(100)).repeat(20_000).as_bytes()).unwrap();
+    signal("-INT", replay.id().unwrap());
+    let ended = tokio::time::timeout(Duration::from_secs(60), replay.wait()).await.unwrap().unwrap();
+    assert_eq!(ended.code(), Some(3));
 }
 
 /// The ids of a process's descendants.
