@@ -43,10 +43,28 @@ const test = playwright.test.extend({
 });
 
 /**
+ * Saves the page as a desktop and a phone show it, in both themes, for a person to look at.
+ * @param {Page} page
+ * @param {string} folder
+ */
+async function saveScreenshots(page, folder) {
+  const template = String(await page.locator("#content").getAttribute("data-page"));
+  const name = `${template.replace(".html", "")}-${Date.now()}`;
+  for (const width of [360, 1280]) {
+    await page.setViewportSize({ width, height: 720 });
+    for (const colorScheme of /** @type {const} */ (["dark", "light"])) {
+      await page.emulateMedia({ colorScheme });
+      await page.screenshot({ path: `${folder}/${name}-${width}-${colorScheme}.png`, fullPage: true, caret: "initial" });
+    }
+  }
+}
+
+/**
  * axe-core finds nothing at all in either theme, and at 360 px the page does not scroll sideways.
  * @param {Page} page
  */
 async function expectAccessible(page) {
+  if (process.env.OBSERVER_SCREENSHOTS) await saveScreenshots(page, process.env.OBSERVER_SCREENSHOTS);
   await page.evaluate(axe.source);
   for (const colorScheme of /** @type {const} */ (["dark", "light"])) {
     await page.emulateMedia({ colorScheme });
@@ -67,6 +85,3 @@ const heading = (page, name) => page.getByRole("heading", { name });
 const freshness = (page) => page.locator("#freshness .badge:visible");
 
 module.exports = { expect, expectAccessible, freshness, heading, noteProblems, test };
-// SHOTS
-{ const real = module.exports.expectAccessible; let n = 0;
-module.exports.expectAccessible = async (page) => { if (process.env.SHOTS) { n++; for (const [s, w] of [["light", 1280], ["dark", 1280], ["light", 360], ["dark", 360]]) { await page.emulateMedia({ colorScheme: s }); await page.setViewportSize({ width: w, height: 720 }); await page.screenshot({ path: `${process.env.SHOTS}/${String(n).padStart(2, "0")}-${w}-${s}.png`, fullPage: true }); } await page.setViewportSize({ width: 1280, height: 720 }); } await real(page); }; }

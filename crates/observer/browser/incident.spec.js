@@ -45,7 +45,7 @@ async function freeze(page) {
   await expect(freshness(page)).toHaveText("Reconnecting");
 }
 
-if (!process.env.SHOTS) test.describe.configure({ mode: "serial" });
+test.describe.configure({ mode: "serial" });
 
 test.beforeAll(async ({ browser }) => {
   chromium = browser;

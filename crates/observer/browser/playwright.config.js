@@ -4,7 +4,7 @@ const { defineConfig } = require("@playwright/test");
 module.exports = defineConfig({
   // The tests share one mesh, and one of them stops a service.
   workers: 1,
-  maxFailures: process.env.SHOTS ? 0 : 1,
+  maxFailures: 1,
   forbidOnly: true,
   reporter: "list",
   timeout: 300_000,

@@ -27,7 +27,7 @@ async function freeAddress() {
 /** A second observer on the same database. @param {string} address @param {string} nats @param {string[]} flags */
 function observe(address, nats, flags) {
   const settings = ["--listen", address, "--database-url", dev.observer.database_url, "--nats-url", nats, "--nats-creds", dev.observer.nats_creds];
-  return spawn(variable("MESHCTL"), ["observer", ...settings, ...flags], { env: process.env.SHOTS ? { OBSERVER_WEB_DIR: "/work/main/crates/observer/web" } : {}, stdio: ["ignore", "ignore", "inherit"] });
+  return spawn(variable("MESHCTL"), ["observer", ...settings, ...flags], { env: {}, stdio: ["ignore", "ignore", "inherit"] });
 }
 
 /**

@@ -49,7 +49,8 @@
 //! The templates, style sheet and script in `web/` are built into the program. A debug build reads them from
 //! `OBSERVER_WEB_DIR` instead, at every request. `cargo xtask scripts` lints them. The browser tests in `browser/` install
 //! Chromium, Node.js and nginx if need be. `cargo test --workspace --test system_dev browser` runs them on the shop, `--test scaffold`
-//! on a new project, and `--test system_observer` runs those of acts (`repair`) and of an incident behind nginx (`incident`).
+//! on a new project, `--test system_observer repair` those of acts, and `--test incident` those of an incident behind nginx.
+//! If `OBSERVER_SCREENSHOTS` is the absolute path of a folder, they save the pages there in two widths and both themes.
 
 // The layers, top to bottom: each uses only those below it.
 mod server;

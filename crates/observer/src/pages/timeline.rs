@@ -127,7 +127,13 @@ pub(super) fn draw(page: &TimelinePage) -> Timeline<'_> {
         let failed_attempts = own.map(|delivery| delivery.failed_attempts).sum();
         let mut redrives = page.redrives.iter().filter(|act| Some(act.event_id) == event.caused_by);
         let is_redriven = redrives.any(|act| act.service == event.service && act.subscriber == event.handler);
-        Row { service: &event.service, subject: Subject::Event { event, failed_attempts, is_redriven }, count, x, cause }
+        Row {
+            service: &event.service,
+            subject: Subject::Event { event, failed_attempts, is_redriven },
+            count,
+            x,
+            cause,
+        }
     });
     let rows = published.chain(acts.into_iter().map(|(row, _)| row)).chain(waiting).collect();
     let (lanes, rows) = into_lanes(rows, &page.lanes);

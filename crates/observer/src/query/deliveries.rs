@@ -112,7 +112,8 @@ impl Observer {
             acts = history;
         }
         let discarded = explained.states.iter().filter(|(_, delivery)| delivery.state == "discarded");
-        let asked = Vec::from_iter(discarded.take(DISCARDS_MAX).map(|(_, delivery)| self.discard_of(service, delivery)));
+        let asked =
+            Vec::from_iter(discarded.take(DISCARDS_MAX).map(|(_, delivery)| self.discard_of(service, delivery)));
         acts.extend(try_join_all(asked).await?.into_iter().flatten());
         Ok(acts)
     }
@@ -140,7 +141,11 @@ impl Deliveries {
 }
 
 /// The discards and the redrives, each with the id that the timeline has for its event.
-pub(super) fn shown_acts(acts: Vec<LetterAct>, events: &[TimelineEvent], mask: &Mask) -> (Vec<LetterAct>, Vec<LetterAct>) {
+pub(super) fn shown_acts(
+    acts: Vec<LetterAct>,
+    events: &[TimelineEvent],
+    mask: &Mask,
+) -> (Vec<LetterAct>, Vec<LetterAct>) {
     let shown = |act: LetterAct| {
         let event_id = events.iter().find(|event| event.occurrence_id == act.event_id)?.id;
         Some(LetterAct { event_id, ..masked_act(act, mask) })

@@ -21,7 +21,9 @@ use crate::clock;
 use crate::error::Error;
 use crate::state::{Model, Observer};
 use crate::store::{Derived, Explanation, FlowRecord, MessagePage, Row};
-use crate::view::{self, Delivery, Event, ExpectedStep, FailedDelivery, Freshness, LetterAct, RecordedAct, Time, TimelinePage};
+use crate::view::{
+    self, Delivery, Event, ExpectedStep, FailedDelivery, Freshness, LetterAct, RecordedAct, Time, TimelinePage,
+};
 
 /// How long a page waits for a service.
 const ASK_TIMEOUT: Duration = Duration::from_secs(1);

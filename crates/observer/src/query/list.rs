@@ -40,7 +40,9 @@ impl Listing<'_> {
         let before = filter.cursor.map_or(self.until, |cursor| cursor.min(self.until));
         let limit = i64::try_from(limit).unwrap_or(i64::MAX);
         match (self.started_by, filter.context.as_deref()) {
-            (Some(starter), context) => snapshot.page_started_by(starter, context, matching, since, before, limit).await,
+            (Some(starter), context) => {
+                snapshot.page_started_by(starter, context, matching, since, before, limit).await
+            }
             (None, Some(pair)) => snapshot.page_in_context(pair, matching, since, before, limit).await,
             (None, None) => snapshot.page(matching, since, before, limit).await,
         }

@@ -53,7 +53,8 @@ impl Observer {
         request: &PauseRequest,
     ) -> Result<SubscriberState, Error> {
         caller.require_operator()?;
-        let reason = if request.paused { reason::required(&request.reason) } else { reason::optional(&request.reason) }?;
+        let reason =
+            if request.paused { reason::required(&request.reason) } else { reason::optional(&request.reason) }?;
         let mut current = self.subscriber(service, name).await?;
         let is_stale = match request.revision {
             Some(seen) => seen != current.revision,

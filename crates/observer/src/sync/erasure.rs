@@ -12,8 +12,7 @@ pub(super) async fn serve(observer: &Observer) -> anyhow::Result<()> {
     let mut requests = nats.queue_subscribe(erasure::subject(OBSERVER), "any".to_owned()).await?;
     while let Some(request) = requests.next().await {
         let Some(inbox) = request.reply else { continue };
-        let reply =
-            answer(observer, &request.payload).await.unwrap_or_else(|error| Answer::Error(describe(&*error)));
+        let reply = answer(observer, &request.payload).await.unwrap_or_else(|error| Answer::Error(describe(&*error)));
         nats.publish(inbox, serde_json::to_vec(&reply)?.into()).await?;
     }
     Ok(())

@@ -104,7 +104,8 @@ fn mails_describe_the_outcome() {
     let amount = Money::new(1999, Currency::parse("EUR").unwrap()).unwrap();
     let refunded = notice(3, News::Refunded { amount });
     assert!(body(&refunded).contains("19.99") && subject(&refunded).contains(&refunded.order_id.to_string()));
-    let reasons = ["payment_declined", "out_of_stock", "unknown_sku", "customer", "deadline", "a_reason_from_the_future"];
+    let reasons =
+        ["payment_declined", "out_of_stock", "unknown_sku", "customer", "deadline", "a_reason_from_the_future"];
     let mut texts: Vec<_> = reasons.map(|reason| body(&notice(2, News::Cancelled { reason: reason.into() }))).into();
     assert!(texts.iter().all(|text| text.contains("is cancelled") && !text.contains("a_reason_from_the_future")));
     texts.dedup();

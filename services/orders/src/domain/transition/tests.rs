@@ -56,7 +56,11 @@ fn the_reason_of_a_cancelled_order_makes_no_difference() {
     for reason in ["payment_declined", "out_of_stock", "customer", "deadline", "a_reason_from_the_future"] {
         for (input, _) in INPUTS {
             let cancelled = Status::Cancelled(CancelReason::from(reason));
-            assert_eq!(on(Some(&cancelled), input.clone()), Decision::Keep(Kept::AlreadyCancelled), "{reason}, {input:?}");
+            assert_eq!(
+                on(Some(&cancelled), input.clone()),
+                Decision::Keep(Kept::AlreadyCancelled),
+                "{reason}, {input:?}"
+            );
         }
     }
 }

@@ -69,7 +69,8 @@ fn any_input_sequence_charges_and_refunds_at_most_once() {
     for funds in [true, false] {
         for length in 1..=6_u32 {
             for code in 0..3_usize.pow(length) {
-                let sequence: Vec<Input> = (0..length).map(|digit| inputs()[code / 3_usize.pow(digit) % 3].0.clone()).collect();
+                let sequence: Vec<Input> =
+                    (0..length).map(|digit| inputs()[code / 3_usize.pow(digit) % 3].0.clone()).collect();
                 let (mut payment, mut moves) = (None, Vec::new());
                 for input in &sequence {
                     let (next, moved) = after(payment, &on(payment.as_ref(), input.clone()), funds);

@@ -162,7 +162,8 @@ impl Job {
             return Some(&trouble.outcome);
         }
         let listed = |outcome: &str| self.troubles.iter().filter(|trouble| trouble.outcome == outcome).count();
-        let mut unlisted = self.outcomes.iter().filter(|(outcome, count)| count.unsigned_abs() > listed(outcome) as u64);
+        let mut unlisted =
+            self.outcomes.iter().filter(|(outcome, count)| count.unsigned_abs() > listed(outcome) as u64);
         let (only, _) = unlisted.next()?;
         unlisted.next().is_none().then_some(only.as_str())
     }
