@@ -165,7 +165,8 @@ fn the_listen_address_changes_only_mesh_listen() {
 /// that configure a proxy. Those pods can have others, with which an injected agent lets them end.
 #[test]
 fn pod_labels_and_annotations_are_on_every_pod() {
-    let team = "podLabels.team=checkout,podAnnotations.proxy=none,podAnnotations.agent=stays,jobPodAnnotations.agent=ends";
+    let team =
+        "podLabels.team=checkout,podAnnotations.proxy=none,podAnnotations.agent=stays,jobPodAnnotations.agent=ends";
     let cases = [
         (
             service(&[team, "relay.mode=deployment", "migrations.mode=hook"]),

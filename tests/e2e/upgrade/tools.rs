@@ -208,9 +208,7 @@ async fn observed_flows(meshctl: &Path, folder: &Path, nats: &Nats, postgres: &P
     for row in get("flows?limit=200").await?["flows"].as_array().context("a list of flows")? {
         let mut flow = json!({});
         let state = (row["open"] == false).then_some("state");
-        for field in
-            ["flow_id", "key", "kind", "open", "started_at", "last_event"].into_iter().chain(state)
-        {
+        for field in ["flow_id", "key", "kind", "open", "started_at", "last_event"].into_iter().chain(state) {
             flow[field] = row[field].clone();
         }
         let timeline = get(&format!("flows/{}", row["flow_id"].as_str().context("a flow id")?)).await?;
@@ -219,7 +217,8 @@ async fn observed_flows(meshctl: &Path, folder: &Path, nats: &Nats, postgres: &P
         let listed = |field: &str| timeline[field].as_array().into_iter().flatten();
         flow["acts"] = listed("acts").map(|act| json!([act["who"], act["what"], act["reason"]])).collect();
         // The recordings count acts as events.
-        flow["event_count"] = json!(timeline["flow"]["event_count"].as_u64().map(|it| it + listed("acts").count() as u64));
+        flow["event_count"] =
+            json!(timeline["flow"]["event_count"].as_u64().map(|it| it + listed("acts").count() as u64));
         flow["started_by"] = listed("started_by").map(|link| link["flow"]["key"].clone()).collect();
         flows.push(flow);
     }

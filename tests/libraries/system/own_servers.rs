@@ -64,7 +64,8 @@ async fn the_six_commands_of_the_manual_end_with_a_green_doctor_and_a_team_can_j
         );
         command.replace("psql ", &format!("{psql:?} {} ", postgres.url("postgres")))
     });
-    let [keys, start_nats, database, streams, run, doctor, admit, deploy] = Vec::from_iter(commands).try_into().unwrap();
+    let [keys, start_nats, database, streams, run, doctor, admit, deploy] =
+        Vec::from_iter(commands).try_into().unwrap();
     let shell = |line: &str| {
         let mut shell = project.command("sh");
         shell.args(["-c", line]);
@@ -118,7 +119,10 @@ async fn the_six_commands_of_the_manual_end_with_a_green_doctor_and_a_team_can_j
 async fn a_team_deploys_with_its_own_key(project: &Project, server: &ChildProcess, admit: &str, deploy: &str) {
     let mut team = project.clone();
     team.root.push("reports");
-    team.write("mesh.toml", "project.name = 'reports'\nservices.reports = { command = ['none'], subscribers = 'it.toml' }");
+    team.write(
+        "mesh.toml",
+        "project.name = 'reports'\nservices.reports = { command = ['none'], subscribers = 'it.toml' }",
+    );
     team.write("it.toml", "[subscribers.count]\nevent = 'trips.asked.v1'\nurl = '/count'\n");
     team.expect(0, "contracts pull ..").await;
     team.replace("nats/consumers/reports.json", r#""durable_name""#, r#""deliver_policy": "all", "durable_name""#);

@@ -104,7 +104,8 @@ async fn an_act_is_queued_behind_the_dead_letter_until_its_redrive(probe: &Probe
     execute(&probe.pool, "insert into probe_row (kind, key, note) values ('fixed', 'held', 'yes')").await;
     probe.project.expect(0, "dead redrive --service probe --key held --who ann --because INC-2 --yes").await;
     probe.project.until_printed("flows show held", "(INC-2): redriven; attempt 1 had failed").await;
-    api.until_text("/flows/held", &["Redriven by ann", "INC-2</span>", "after 1 failed attempt", "the probe refuses"]).await;
+    api.until_text("/flows/held", &["Redriven by ann", "INC-2</span>", "after 1 failed attempt", "the probe refuses"])
+        .await;
     let flow = api.viewer().until("flows/held", |flow| flow["redrives"][0]["subscriber"] == "do-work").await;
     assert!(flow["redrives"][0]["who"].is_null(), "{flow}");
     assert!(flow["redrives"][1].is_null(), "the deliveries behind it had not failed: {flow}");

@@ -44,7 +44,8 @@ fn replaced(block: &str, from: &str, to: &str) -> anyhow::Result<String> {
 /// The pods have this build beside the sidecar, and a new trip passes through all three services.
 async fn serves(shell: &Shell, tag: &str) -> anyhow::Result<()> {
     let images = "jsonpath={.items[*].spec.containers[*].image}";
-    let pods = format!("kubectl --namespace travel get pods --selector app.kubernetes.io/instance=trips --output '{images}'");
+    let pods =
+        format!("kubectl --namespace travel get pods --selector app.kubernetes.io/instance=trips --output '{images}'");
     let expected = format!("{REGISTRY}/travel/trips:{tag} {REGISTRY}/event-mesh/sidecar:{VERSION}");
     shell.until(&pods, |found| found == expected).await?;
     let trip: serde_json::Value = shell.until(REQUEST_TRIP, |_| true).await?.parse()?;

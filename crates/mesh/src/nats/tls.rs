@@ -47,7 +47,8 @@ impl NatsTls {
         options = if is_first { options.tls_first() } else { options.require_tls(self.is_wanted()) };
         // The client takes only files, which it reads again at every connect.
         if let Some(path) = self.paths().find(|path| secret_file::variable(path).is_some()) {
-            let config = self.client_config().map_err(|source| CredentialsError::Read { path: path.clone(), source })?;
+            let config =
+                self.client_config().map_err(|source| CredentialsError::Read { path: path.clone(), source })?;
             return Ok(options.tls_client_config(config));
         }
         if let Some(authorities) = &self.ca {

@@ -64,7 +64,8 @@ impl Verb {
             Self::Pause { named, because } => (named, Endpoint::SubscriberPause, because),
             Self::Resume(named) => (named, Endpoint::SubscriberResume, String::new()),
         };
-        let request = PauseRequest { subscriber: named.subscriber.clone(), who: named.who.clone(), reason, revision: None };
+        let request =
+            PauseRequest { subscriber: named.subscriber.clone(), who: named.who.clone(), reason, revision: None };
         format.print(&named.ask::<Received<Reply<Subscriber>>>(&broker, endpoint, request).await?)?;
         Ok(Outcome::Yes)
     }

@@ -178,12 +178,14 @@ async fn a_file_that_stands_alone_gives_the_dumps_verdict(project: &rig::Project
     assert!(!file.replace(published, "").contains(PLANTED), "{file}");
 
     // The migration renames a column that the handlers write, and adds one as Django does.
-    let added = "alter table bid add if not exists rank integer not null default 5; alter table bid alter rank drop default;
+    let added =
+        "alter table bid add if not exists rank integer not null default 5; alter table bid alter rank drop default;
                  alter table t0 add if not exists added integer default 5;";
     project.write(SCHEMA_FILE, &(schema.replace("memo", "remark") + added));
     project.expect(0, "replay alone.jsonl").await.assert_printed("the same; flows: 1, events: 2\n");
 
-    project.write(SCHEMA_FILE, &WRITES.iter().fold(schema.to_owned(), |sql, (_, right, wrong)| sql.replace(right, wrong)));
+    project
+        .write(SCHEMA_FILE, &WRITES.iter().fold(schema.to_owned(), |sql, (_, right, wrong)| sql.replace(right, wrong)));
     let fields = async |replay: &str| {
         let report = project.json(1, replay).await;
         let differences = report["files"][0]["flows"][0]["differences"].as_array().unwrap();

@@ -88,7 +88,15 @@ impl Default for State {
     fn default() -> Self {
         let applies = |check| !matches!(check, Check::Buckets | Check::Program);
         let checks = Check::ALL.map(|check| CheckState { applies: applies(check), ..CheckState::default() });
-        Self { draining: false, is_broker_down: false, recovery: None, gap: None, program_needs_restart: false, versions: None, checks }
+        Self {
+            draining: false,
+            is_broker_down: false,
+            recovery: None,
+            gap: None,
+            program_needs_restart: false,
+            versions: None,
+            checks,
+        }
     }
 }
 

@@ -288,7 +288,9 @@ async fn exists(connection: &mut PgConnection, table: &str) -> sqlx::Result<bool
 /// A database for one test, with the runtime's tables.
 #[cfg(test)]
 pub(crate) async fn migrated() -> testkit::TestDatabase {
-    let migrate = |url: String| async move { migrate(&url.parse::<sqlx::postgres::PgConnectOptions>()?, &Migrator::DEFAULT).await };
+    let migrate = |url: String| async move {
+        migrate(&url.parse::<sqlx::postgres::PgConnectOptions>()?, &Migrator::DEFAULT).await
+    };
     testkit::database("mesh", migrate).await.unwrap()
 }
 

@@ -72,8 +72,7 @@ async fn only_the_failed_handler_runs_and_parked_events_follow_in_order(store: S
 
 async fn a_resume_needs_the_current_revision_and_a_reason_that_fits(operator: &Operator) {
     let name = operator.ask("subscriber.list", json!({})).await["subscribers"][0]["name"].clone();
-    let request =
-        |revision: i64, reason: &str| json!({ "subscriber": name, "who": "kim", "reason": reason, "revision": revision });
+    let request = |revision: i64, reason: &str| json!({ "subscriber": name, "who": "kim", "reason": reason, "revision": revision });
     let resumed = operator.ask("subscriber.resume", request(0, "it is over")).await;
     assert_eq!(json!([resumed["resume"]["who"], resumed["resume"]["reason"]]), json!(["kim", "it is over"]));
     assert_eq!(operator.refusal("subscriber.pause", request(0, "unaware")).await.0, "409");

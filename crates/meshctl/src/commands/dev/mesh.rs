@@ -128,7 +128,12 @@ impl DevMesh {
         Ok(())
     }
 
-    async fn start_services(&mut self, launches: Vec<Launch>, shell: Option<&Shell>, options: &Options) -> anyhow::Result<()> {
+    async fn start_services(
+        &mut self,
+        launches: Vec<Launch>,
+        shell: Option<&Shell>,
+        options: &Options,
+    ) -> anyhow::Result<()> {
         let names: Vec<&str> = launches.iter().map(|launch| launch.service.name.as_str()).collect();
         say(format_args!("starting {}", names.join(", ")));
         let plans = try_join_all(launches.into_iter().map(|launch| self.prepare(launch, shell, options))).await?;

@@ -172,7 +172,12 @@ impl<'a> Reloader<'a> {
         Ok(())
     }
 
-    async fn reload(&mut self, whole: &Project, mesh: &DevMesh, restarted: impl Fn() -> anyhow::Result<()>) -> anyhow::Result<()> {
+    async fn reload(
+        &mut self,
+        whole: &Project,
+        mesh: &DevMesh,
+        restarted: impl Fn() -> anyhow::Result<()>,
+    ) -> anyhow::Result<()> {
         if self.changed().is_empty() {
             return Ok(());
         }

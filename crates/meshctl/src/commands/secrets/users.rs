@@ -51,7 +51,13 @@ pub(super) fn of_team(project: &Project, namespace: &str, without_helm: bool) ->
     Ok(with_deploy_users(users, project, &declaration, namespace, without_helm))
 }
 
-fn with_deploy_users(users: Vec<User>, project: &Project, declaration: &Declaration, namespace: &str, without_helm: bool) -> Vec<Admitted> {
+fn with_deploy_users(
+    users: Vec<User>,
+    project: &Project,
+    declaration: &Declaration,
+    namespace: &str,
+    without_helm: bool,
+) -> Vec<Admitted> {
     let deploying = project.service_names().map(|service| {
         // This is the owner name that the chart `service` uses.
         let of_chart = format!("helm/{namespace}/service/{service}");
