@@ -66,7 +66,10 @@ pub(super) async fn unpack(shell: &Shell, page: &Page) -> anyhow::Result<()> {
     fs::create_dir(&shell.desk)?;
     shell.run(r#"ln -s "$STATE"/release/* ."#).await?;
     copy_images(shell, &page.unpack[0]).await?;
-    shell.run(&format!("sed -i 's/^appVersion: .*/appVersion: {NEXT}/' source/helm/*/Chart.yaml")).await?;
+    // The library chart keeps its version, since a team's own chart takes the sidecar's tag from it.
+    shell
+        .run(&format!("sed -i 's/^appVersion: .*/appVersion: {NEXT}/' source/helm/{{mesh,service,shop}}/Chart.yaml"))
+        .await?;
     shell.run(&format!("helm package --version {NEXT} source/helm/{{mesh,service,shop}}")).await.map(drop)
 }
 
