@@ -152,15 +152,8 @@ impl Dev {
             let _ = std::fs::remove_dir_all(state.logs());
         }
         let options = self.options(data, state.logs());
-        let start = async {
-            let reloader = Reloader::synced(project.alone(), &options).await?;
-            // The sync has built this project's services on a library.
-            let mut rest = project.clone();
-            rest.services.iter_mut().filter(|it| it.describe.is_some()).for_each(|it| it.build = None);
-            anyhow::Ok((reloader, DevMesh::start(&rest, &options).await?))
-        };
         let (reloader, mut mesh) = tokio::select! {
-            started = start => started?,
+            started = sync_and_start(&project, &options) => started?,
             () = signals.end() => return Ok(Outcome::Yes),
         };
         let mut observer = if with_observer { Some(DevObserver::start(&mesh).await?) } else { None };
@@ -220,4 +213,12 @@ impl Dev {
             exploring: None,
         }
     }
+}
+
+async fn sync_and_start<'a>(project: &Project, options: &'a Options) -> anyhow::Result<(Reloader<'a>, DevMesh)> {
+    let reloader = Reloader::synced(project.alone(), options).await?;
+    // The sync has built this project's services on a library.
+    let mut rest = project.clone();
+    rest.services.iter_mut().filter(|it| it.describe.is_some()).for_each(|it| it.build = None);
+    Ok((reloader, DevMesh::start(&rest, options).await?))
 }

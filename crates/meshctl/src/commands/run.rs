@@ -50,10 +50,7 @@ impl Run {
     pub(crate) async fn run(self, selection: &Selection) -> anyhow::Result<Outcome> {
         let project = selection.project()?.ok_or_else(no_project)?;
         let ended = self.supervise(&programs::find_deployed(&project, project.service(&self.service)?)?).await;
-        std::thread::spawn(|| {
-            std::thread::sleep(EXIT_WITHIN);
-            std::process::exit(1);
-        });
+        std::thread::spawn(exit_when_time_is_up);
         ended
     }
 
@@ -98,6 +95,12 @@ impl Run {
         std::thread::spawn(move || say(listens));
         serve(&processes, &mut signals).await.map(|()| Outcome::Yes)
     }
+}
+
+#[expect(clippy::disallowed_methods, reason = "a blocked write holds up the async runtime, and so its timers")]
+fn exit_when_time_is_up() {
+    std::thread::sleep(EXIT_WITHIN);
+    std::process::exit(1);
 }
 
 /// Gives the program's environment the secret that both sides sign with, and returns the sidecar's environment.
