@@ -23,6 +23,7 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use crate::base::context::ServiceContext;
+use crate::base::errors::describe;
 use crate::delivery::{Delivery, ErasedSubscriber, HeldMessages, Incoming, Next, Registry, RetryCause, Verdict};
 use crate::handler::act;
 use crate::handler::replayable::Redo;
@@ -95,7 +96,7 @@ impl<I: Records> Replayer<I> {
         for (index, (flow, wanted)) in request.flows.iter().zip(wanted).enumerate() {
             let (state, state_error) = match self.export(flow).await {
                 Ok((state, lacks)) => (state, (!lacks.is_empty()).then(|| records::shortened(&lacks.join("; ")))),
-                Err(error) => (None, Some(records::shortened(&format!("{error:#}")))),
+                Err(error) => (None, Some(records::shortened(&describe(&*error)))),
             };
             let deliveries = recorded.by_ref().take(wanted.len()).collect();
             let mut part = Part {
@@ -169,7 +170,7 @@ impl<I: Records> Replayer<I> {
                 self.with_rows(&event, &subscriber, self.deliver(&event, &subscriber, again, once).boxed()).await
             }
         };
-        reply.unwrap_or_else(|error| Reply::Failed(records::shortened(&format!("{error:#}"))))
+        reply.unwrap_or_else(|error| Reply::Failed(records::shortened(&describe(&*error))))
     }
 
     /// Runs the step of `handler` on the rows that it found in production.
@@ -190,7 +191,7 @@ impl<I: Records> Replayer<I> {
     pub(crate) async fn step_and_publish(&self, request: Request) -> Reply {
         let reply = self.step(request).await;
         let Some(pool) = self.delivery.inbox.pool() else { return reply };
-        sandbox::published(pool).await.map_or_else(|error| Reply::Failed(format!("{error:#}")), |()| reply)
+        sandbox::published(pool).await.map_or_else(|error| Reply::Failed(describe(&*error)), |()| reply)
     }
 
     pub(crate) fn description(&self) -> Description {

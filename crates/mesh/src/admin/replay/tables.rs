@@ -15,6 +15,7 @@ use serde_json::json;
 use sqlx::{PgConnection, PgPool};
 use uuid::Uuid;
 
+use crate::base::errors::describe;
 use crate::base::recorded_tables::RecordedTables;
 use layout::{Layout, Row};
 use recorded::Record;
@@ -214,7 +215,7 @@ pub(super) async fn export(
     for table in tables {
         let mut captured = CapturedRows::empty(table, as_of);
         if let Err(error) = captured.fill(db, table, (events, &mut records), &mut documents).await {
-            captured.note_lack(&format!("{error:#}"));
+            captured.note_lack(&describe(&*error));
         }
         exported.push(captured);
     }
