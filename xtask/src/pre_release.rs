@@ -137,7 +137,7 @@ const CHECKS: [Check; 17] = [
     },
     Check {
         step: ("an incident in the observer", || test("incident", &[])),
-        inputs: &["crates/control/src/", "crates/observer/", "tests/observer/incident.rs"],
+        inputs: &["crates/control/src/", "crates/observer/", "tests/observer/incident.rs", "tests/rig/src/browser.rs"],
     },
     Check {
         step: ("a sample of the chaos suite", || test("sample", &["--test-threads=2"])),
