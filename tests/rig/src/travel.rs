@@ -150,9 +150,13 @@ impl World {
     pub fn command(&self, folder: &str, line: &str) -> Command {
         let mut command = Command::new(meshctl_program());
         command.args(line.split(' ')).current_dir(self.path(folder)).stdin(Stdio::null());
-        // Clear the environment, so that the developer's own `dev` run is not found.
-        command.env_clear().env("HOME", self.home.path());
-        command.envs(std::env::var_os("TESTKIT_PATIENT").map(|value| ("TESTKIT_PATIENT", value)));
+        // The developer's own mesh and `dev` run must not be found. The other variables stay, since `init` may have to reach npm.
+        for (name, _) in std::env::vars_os() {
+            if ["MESH", "XDG_"].iter().any(|prefix| name.to_string_lossy().starts_with(prefix)) {
+                command.env_remove(name);
+            }
+        }
+        command.env("HOME", self.home.path());
         command
     }
 

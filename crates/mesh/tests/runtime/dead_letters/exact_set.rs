@@ -44,7 +44,7 @@ async fn a_token_is_valid_only_for_the_previewed_set(store: Store<'_>) {
         // The server removes an expired token.
         Store::Buckets(world) => {
             let key = format!("preview.{}", discard["token"].as_str().unwrap());
-            assert_eq!(world.time_to_live("dead_probe", &key).await.as_deref(), Some("300s"));
+            assert_eq!(world.time_to_live("dead_probe", &key).await.as_deref(), Some("900s"));
             world.purge("dead_probe", &key).await;
             "ask for a preview"
         }
