@@ -8,7 +8,7 @@ create domain mesh.event_type as text;
 
 create type mesh.sent_effect as (do text, type text, revision integer, key text, data json, older json, context jsonb, delay_ms numeric, due_at timestamp with time zone, event text, starts_flow boolean, key_field text, is_entry boolean);
 
-create type mesh.sent_request as (operation text, route text, path jsonb, body json, context jsonb, traceparent text, idempotency_key text, recorded boolean, rerun text, user_id text, credentials text);
+create type mesh.sent_request as (operation text, route text, path jsonb, body json, context jsonb, traceparent text, idempotency_key text, recorded boolean, rerun text, user_id text, credentials text, build text, source_digest text);
 
 create type mesh.staged as (id uuid, event_type text, key text, bucket integer, headers text, body text);
 
@@ -335,6 +335,7 @@ create table mesh.operation_item (
     constraint operation_item_pkey PRIMARY KEY (operation_id, "position")
 );
 CREATE INDEX operation_item_event ON mesh.operation_item USING btree (event_id);
+CREATE INDEX operation_item_member ON mesh.operation_item USING btree (member);
 CREATE INDEX operation_item_open ON mesh.operation_item USING btree (member) WHERE (outcome IS NULL);
 
 -- Sets that were shown and not yet acted upon, valid for minutes
@@ -571,6 +572,10 @@ create table mesh.subscriber (
     keeps_key_order boolean not null default false,
     -- When a replica that has the subscriber last confirmed keeps_key_order
     seen_at timestamp with time zone not null default '-infinity'::timestamp with time zone,
+    -- When its last pause ended
+    resumed_at timestamp with time zone,
+    resumed_by text,
+    resume_reason text,
     constraint subscriber_pkey PRIMARY KEY (name)
 );
 CREATE INDEX subscriber_in_key_order ON mesh.subscriber USING btree (name) WHERE keeps_key_order;
