@@ -109,6 +109,14 @@ impl New {
     }
 }
 
+/// Installs a package's dependencies and asks its programs. [`Init::run`] is not async, so this has a runtime of its own.
+fn sync_blocking(project: &Project) -> anyhow::Result<sync::Report> {
+    let synced = block_on(async || SyncFiles::default().of(project).await);
+    synced.with_context(|| {
+        format!("the code is written, and not yet declared: run `meshctl sync` in {}", project.root.display())
+    })
+}
+
 /// Runs async work for code that is not async. The caller may be inside a runtime, so the work gets a thread with its own.
 fn block_on<T: Send>(work: impl AsyncFnOnce() -> anyhow::Result<T> + Send) -> anyhow::Result<T> {
     let run = || tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(work());

@@ -22,7 +22,7 @@ pub type Columns = Vec<(String, String)>;
 /// database, as in [`Notes::reproduced`](crate::Notes::reproduced).
 pub type WritesByStart = BTreeMap<String, Writes>;
 
-/// What one service has written in one flow.
+/// The rows that one service has written in one flow.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Writes {
@@ -65,7 +65,7 @@ pub struct WrittenRow {
     /// The table, as SQL writes it.
     #[serde(rename = "mesh.table")]
     pub table: String,
-    /// What happened to the row.
+    /// The kind of write.
     #[serde(rename = "mesh.was")]
     pub was: Effect,
     /// The columns that say which row was changed or deleted.
@@ -79,7 +79,7 @@ pub struct WrittenRow {
     pub former: Map<String, Value>,
 }
 
-/// What a step has done to a row.
+/// The kind of a step's write to a row.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Effect {

@@ -33,7 +33,7 @@ pub struct Incident<'a> {
     pub options: &'a Options,
     /// The key of the stand-ins, and the fields that are personal.
     pub pseudonyms: Pseudonyms,
-    /// What an earlier search has found. It is kept.
+    /// The result of an earlier search, which is kept.
     pub needed_before: Needs,
 }
 
@@ -50,7 +50,7 @@ pub struct Needs {
 pub struct Standalone {
     /// They have the results of a replay without the dump.
     pub flows: Vec<Flow>,
-    /// What they have of the dump.
+    /// The part of the dump that they have.
     pub needs: Needs,
     /// The number of rows in each table that has any, as `<service>/<table>`.
     pub tables: BTreeMap<String, usize>,

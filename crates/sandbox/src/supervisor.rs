@@ -18,14 +18,14 @@ pub const LISTEN: &str = "MESH_LISTEN";
 
 /// The runtime's default of `MESH_DRAIN_SECONDS`.
 const DRAIN_SECONDS: u32 = 20;
-/// What a sidecar and a program get beyond the drain time. A program's server may have its own limit, often of 30 seconds.
+/// The time that a sidecar and a program get beyond the drain time. A program's server may have its own limit, often of 30 seconds.
 const SIDECAR_MARGIN: Duration = Duration::from_secs(5);
 const PROGRAM_MARGIN: Duration = Duration::from_secs(10);
 
 /// How to start a command of a service.
 #[derive(Debug, Clone, Copy)]
 pub struct Start<'a> {
-    /// What messages call the process.
+    /// The process's name in messages.
     pub name: &'a str,
     /// Its program and arguments.
     pub command: &'a CommandLine,

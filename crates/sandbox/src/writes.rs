@@ -24,7 +24,7 @@ pub const ROWS_MAX: usize = 1000;
 /// The most bytes of the writes of one flow. They share one line of the file.
 const BYTES_MAX: usize = replay::file::LINE_BYTES_MAX / 2;
 
-/// What each service has written in one flow, by its name.
+/// The rows that each service has written in one flow, by the service's name.
 pub type Written = BTreeMap<String, Writes>;
 
 /// Records in the databases of one mesh.

@@ -16,8 +16,8 @@ use super::library::{self, Package};
 use super::manifest::Origin;
 use super::name::{Name, project_name};
 use super::service::{self, LanguageFlag, NewService};
-use super::{fill, template, workspace};
-use crate::sync::{self, SyncFiles};
+use super::{fill, sync_blocking, template, workspace};
+use crate::sync::SyncFiles;
 
 /// The folders that `sync` writes.
 const GENERATED: [&str; 3] = ["contracts", "nats", "helm/values"];
@@ -85,14 +85,6 @@ fn empty_project(root: &Path) -> anyhow::Result<(Changes, String)> {
     changes.create(project::FILE, fill(template!("project/mesh.toml.in"), &[("project", &name)]));
     super::ignored::in_project(&mut changes)?;
     Ok((changes, name))
-}
-
-/// Installs a package's dependencies and asks its programs. [`Init::run`] is not async, so this has a runtime of its own.
-pub(super) fn sync_blocking(project: &Project) -> anyhow::Result<sync::Report> {
-    let synced = super::block_on(async || SyncFiles::default().of(project).await);
-    synced.with_context(|| {
-        format!("the code is written, and not yet declared: run `meshctl sync` in {}", project.root.display())
-    })
 }
 
 impl Init {

@@ -11,6 +11,7 @@ mod crates;
 mod draft;
 mod files;
 mod merge;
+mod package_files;
 mod packages;
 mod requirement;
 mod settings;

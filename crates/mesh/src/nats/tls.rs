@@ -29,7 +29,7 @@ const INFO_WITHIN: Duration = Duration::from_millis(250);
 /// The longest `INFO` line that is read before the handshake.
 const INFO_BYTES_MAX: u64 = 1 << 20;
 
-/// What a server has answered.
+/// A server's answer.
 pub(super) struct Handshake {
     is_first: bool,
     /// Its verified certificates.

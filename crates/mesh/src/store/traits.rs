@@ -123,7 +123,7 @@ pub(crate) trait DeadLetterStore: Jobs + Retries + Sized {
 
     fn progress(&self, operation_id: Uuid) -> impl Future<Output = Result<Progress, OperationError>> + Send;
 
-    /// What operations have done with some dead letters.
+    /// The redrives and discards of some dead letters.
     fn history(&self, subject: &Subject) -> impl Future<Output = Result<Vec<Entry>, Self::Error>> + Send;
 
     /// Stops a running operation where it is.

@@ -1,4 +1,4 @@
-//! What operators have done with dead letters. A redrive removes its dead letter, so only this history still knows it.
+//! Operators' redrives and discards of dead letters. A redrive removes its dead letter, so only this history still knows it.
 
 use std::time::Duration;
 

@@ -105,7 +105,7 @@ pub(super) fn errors(log: &str) -> Vec<Failed> {
     failed
 }
 
-/// Why the `pg_restore` of this version has given up, with the remedy.
+/// Why the `pg_restore` of this version has failed, with the remedy.
 pub(super) fn why_unreadable(log: &str, version: Version) -> String {
     if log.contains("unsupported version") {
         return format!(

@@ -9,7 +9,7 @@ use std::str::Chars;
 const TEXT_OPTIONS: [&str; 8] =
     ["ENCODING", "LOCALE_PROVIDER", "LOCALE", "LC_COLLATE", "LC_CTYPE", "BUILTIN_LOCALE", "ICU_LOCALE", "ICU_RULES"];
 
-/// What a dump says about its database as a whole.
+/// The properties of a dump's database as a whole.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Database {
     /// The options of `create database` for its encoding and its locale.

@@ -11,7 +11,7 @@ use cli_base::outcome::Outcome;
 use cli_base::output::say;
 use project::Project;
 
-use crate::scaffold::init::sync_blocking;
+use crate::scaffold::sync_blocking;
 use crate::sync;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -121,7 +121,7 @@ impl fmt::Display for Progress {
     }
 }
 
-/// What a command prints in a folder, if it can be run and succeeds.
+/// The output of a command in a folder, if it can be run and succeeds.
 pub(super) fn output_of(folder: &Path, program: impl AsRef<Path>, arguments: &[&str]) -> Option<String> {
     let output = Command::new(program.as_ref()).args(arguments).current_dir(folder).output().ok()?;
     String::from_utf8(output.stdout).ok().filter(|_| output.status.success())

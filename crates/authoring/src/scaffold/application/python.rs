@@ -1,6 +1,6 @@
 //! Adopts an application in Python.
 
-mod manager;
+mod installer;
 mod packaging;
 
 use std::path::Path;
@@ -13,7 +13,7 @@ use super::{Application, SERVES_ALONE, SET_COMMAND, SET_MIGRATE, SUBSCRIBERS, co
 use crate::scaffold::changes::{Changes, Report};
 use crate::scaffold::library::vendor;
 use crate::scaffold::{fill, template};
-use manager::Manager;
+use installer::Manager;
 use packaging::{Package, Pyproject};
 
 const MIGRATE_OURS: &str = "Have Alembic's env.py connect to this address, or `meshctl` migrates your usual database:\n\

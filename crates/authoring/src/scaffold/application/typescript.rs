@@ -2,7 +2,7 @@
 //!
 //! If the application's own build compiles the service's file, `mesh.toml` runs the result. Otherwise tsx runs the source.
 
-mod manager;
+mod installer;
 mod sources;
 
 use std::path::Path;
@@ -18,7 +18,7 @@ use crate::scaffold::changes::{Changes, Report};
 use crate::scaffold::library::vendor;
 use crate::scaffold::source_file::{plain, read};
 use crate::scaffold::{fill, template};
-use manager::Manager;
+use installer::Manager;
 
 /// The packages of ORMs, each with the module of its adapter and the guide that shows it.
 const ADAPTERS: [(&str, &str, &str); 3] = [

@@ -7,7 +7,7 @@ use semver::Version;
 use toml_edit::{DocumentMut, InlineTable};
 
 use super::draft::Draft;
-use super::packages::{self, BUILD_SCRIPT};
+use super::package_files::{BUILD_SCRIPT, manifests};
 use super::{requirement, sources};
 use crate::library_version::CURRENT;
 use crate::scaffold::library::Package;
@@ -75,7 +75,7 @@ pub(super) fn replace(
     draft.diff += &format!("{}: {before} -> {CURRENT}, in {name}\n", draft.relative(&old_path).display());
 
     let new = Path::new(old).with_file_name(name);
-    for (path, text) in packages::manifests(draft, package)? {
+    for (path, text) in manifests(draft, package)? {
         let text = out_of_workspace(&text, old).unwrap_or(text);
         draft.set_text(&path, &renamed(&text, old, &new.to_string_lossy()))?;
     }

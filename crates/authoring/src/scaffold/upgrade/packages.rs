@@ -1,19 +1,17 @@
 //! Finds and replaces the library of each package in Python or TypeScript.
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use project::Project;
 use project::language::Language;
 use semver::Version;
 
 use super::draft::Draft;
+use super::package_files::{BUILD_SCRIPT, manifests};
 use super::{copy, is_outdated, requirement, sources};
 use crate::library_version::CURRENT;
 use crate::scaffold::library::Package;
-
-/// The script with which a generated package installs its dependencies.
-pub(super) const BUILD_SCRIPT: &str = "build.sh";
 
 /// Each package with its absolute path, and its first service. The one in the project's own folder comes first.
 pub(super) fn all(project: &Project) -> Vec<(Package<'_>, &str)> {
@@ -52,18 +50,6 @@ impl Installed {
         };
         Ok(Self { copy: copy.map(str::to_owned), version })
     }
-}
-
-pub(super) fn manifests(draft: &Draft<'_>, package: Package<'_>) -> anyhow::Result<Vec<(PathBuf, String)>> {
-    let names: &[&str] = match package.language {
-        Language::TypeScript => &["package.json"],
-        Language::Python => &["requirements.txt", "requirements-dev.txt", "pyproject.toml", "Pipfile"],
-    };
-    let mut found = Vec::new();
-    for path in names.iter().map(|name| package.directory.join(name)) {
-        found.extend(draft.text(&path)?.map(|text| (path, text)));
-    }
-    Ok(found)
 }
 
 pub(super) fn upgrade(draft: &mut Draft<'_>, mesh: Option<&str>) -> anyhow::Result<()> {

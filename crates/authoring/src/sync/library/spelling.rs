@@ -75,7 +75,7 @@ fn as_one_object(schema: &Value) -> Option<Value> {
     Some(json!({ "properties": fields, "required": required }))
 }
 
-/// What the schema of a tuple says of its length.
+/// A tuple's length, as its schema limits it.
 struct Length {
     positions: usize,
     has_rest: bool,

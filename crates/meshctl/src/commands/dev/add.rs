@@ -3,7 +3,6 @@
 //! Only the run's supervisor can create databases and NATS users, so the command asks it, through a file in the state directory.
 //! The command builds the project first, so that its user sees the compiler's output.
 
-use std::ffi::OsString;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -17,7 +16,7 @@ use client::state_dir::StateDir;
 use project::{Project, programs};
 use serde::{Deserialize, Serialize};
 
-use super::mesh::{DevMesh, Options};
+use super::mesh::{DevMesh, Options, Shell};
 use super::reload::Reloader;
 use super::table::Table;
 
@@ -36,9 +35,6 @@ pub(super) struct Add {
     #[arg(long)]
     no_build: bool,
 }
-
-/// The variables of a `dev add`. Its project needs them, for example to find the virtual environment that is active there.
-pub(super) type Shell = Vec<(OsString, OsString)>;
 
 #[derive(Serialize, Deserialize)]
 struct Addition {

@@ -1,6 +1,7 @@
 //! Runs a complete mesh as child processes: NATS, PostgreSQL and the services.
 
 use std::collections::BTreeMap;
+use std::ffi::OsString;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -21,9 +22,11 @@ use sandbox::users::{create_database, nats_users, postgres_name};
 use streams::Folders;
 use testkit::{ChildProcess, Nats, NatsOptions, Postgres};
 
-use super::add::Shell;
 use super::home::Home;
 use crate::commands::shop::demo_data;
+
+/// The variables of a `dev add`. Its project needs them, for example to find the virtual environment that is active there.
+pub(super) type Shell = Vec<(OsString, OsString)>;
 
 /// How to run a mesh.
 #[derive(Debug, Clone)]

@@ -19,8 +19,7 @@ use sandbox::replica::{Replica, drain, probes};
 use tokio::process::Command;
 
 use super::absent;
-use super::add::Shell;
-use super::mesh::{DevMesh, Options};
+use super::mesh::{DevMesh, Options, Shell};
 use super::sources::{Sources, hash_of_file};
 
 /// A change is acted on once two polls in a row agree, since an editor or git writes several files.

@@ -31,7 +31,7 @@ pub(super) struct FileReplay<'a> {
 struct Pass<'a> {
     run: Run,
     update: Option<Update<'a>>,
-    /// What the file should have and lacks.
+    /// The findings that the file lacks.
     noted: HashMap<Uuid, Noted>,
     /// The flows of which a second run has to show the values that vary.
     to_repeat: HashMap<Uuid, FirstRun>,
@@ -39,7 +39,7 @@ struct Pass<'a> {
     flows: Vec<Flow>,
 }
 
-/// What the last run of a file leaves.
+/// The results of the last run of a file.
 #[derive(Default)]
 pub(super) struct LastRun {
     pub(super) mesh: Option<SteppedMesh>,

@@ -41,7 +41,7 @@ impl<'a> Update<'a> {
     }
 }
 
-/// What a replay has learned about a flow.
+/// A replay's findings about a flow.
 pub(super) struct Noted {
     pub(super) notes: Notes,
     pub(super) writes: WritesByStart,

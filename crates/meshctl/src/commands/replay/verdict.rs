@@ -37,7 +37,7 @@ pub(super) struct Lacks {
     pub(super) columns: Vec<Missing>,
 }
 
-/// What a replay does with its results, besides reporting them.
+/// The uses of a replay's results, besides reporting them.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) enum Purpose {
     /// Nothing, since the file cannot be written.
