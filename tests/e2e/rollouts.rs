@@ -87,11 +87,11 @@ fn an_upgrade_a_rollback_and_an_upgrade_again_lose_and_repeat_nothing() -> Resul
             stream.iter().filter(|event| event.header("ce-dataschema") == Some(schema.as_str())).count()
         };
         ensure!(
-            noted >= 2 && cancelled("2") == noted,
+            noted >= 2 && cancelled("3") == noted,
             "{noted} rows and {} events have `cancelled_by`",
-            cancelled("2")
+            cancelled("3")
         );
-        ensure!(cancelled("1") > 0, "the older release has cancelled nothing");
+        ensure!(cancelled("2") > 0, "the older release has cancelled nothing");
         shop.finish().await
     })
 }

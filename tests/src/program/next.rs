@@ -22,7 +22,7 @@ const PERIOD: Duration = Duration::from_secs(1);
 const VERSION: i64 = 9_000;
 const MIGRATION: &str = "alter table orders add column cancelled_by text;";
 
-/// Revision 2 of `orders.order_cancelled`, which adds `cancelled_by`.
+/// Revision 3 of `orders.order_cancelled`, which adds `cancelled_by`.
 #[derive(Debug, Serialize, Deserialize)]
 struct OrderCancelled {
     order_id: Uuid,
@@ -35,7 +35,7 @@ impl Event for OrderCancelled {
     const DOMAIN: &'static str = "orders";
     const NAME: &'static str = "order_cancelled";
     const MAJOR: u16 = 1;
-    const REVISION: u16 = 2;
+    const REVISION: u16 = 3;
 
     fn key(&self) -> String {
         self.order_id.to_string()
