@@ -107,7 +107,7 @@ async fn an_act_is_queued_behind_the_dead_letter_until_its_redrive(probe: &Probe
     api.until_text("/flows/held", &["Redriven by ann", "INC-2</span>", "after 1 failed attempt", "the probe refuses"])
         .await;
     let flow = api.viewer().until("flows/held", |flow| flow["redrives"][0]["subscriber"] == "do-work").await;
-    assert!(flow["redrives"][0]["who"].is_null(), "{flow}");
+    assert_eq!(flow["redrives"][0]["reason"], "INC-2", "a viewer sees the reason: {flow}");
     assert!(flow["redrives"][1].is_null(), "the deliveries behind it had not failed: {flow}");
 }
 

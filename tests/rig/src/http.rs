@@ -33,8 +33,10 @@ pub async fn post(url: &str, body: Value) -> Value {
 /// Waits until `is_ready` accepts the reply to a GET.
 pub async fn until(url: &str, is_ready: impl Fn(&Value) -> bool) {
     let ready = wait::until(url, PATIENCE, || async {
-        let found: Value = client().get(url).send().await.unwrap().json().await.unwrap();
-        if is_ready(&found) { Ok(()) } else { Err(found) }
+        // A server that has just been started may not listen yet.
+        let reply = client().get(url).send().await.map_err(|error| error.to_string())?;
+        let found: Value = reply.json().await.unwrap();
+        if is_ready(&found) { Ok(()) } else { Err(found.to_string()) }
     });
     ready.await.unwrap();
 }
