@@ -91,6 +91,7 @@ impl Pools {
         let examiner = Arc::new(examiner);
         let (url, [work_name, relay_name]) =
             (&config.database_url, ["work", "relay"].map(|it| format!("{} {it}", context.name)));
+        super::sandboxed::check_address(&url.plain_options(&work_name))?;
         let reach = || async {
             let wanted = url.connect_options(&work_name).options(KEEPALIVES);
             let work = pooler::accepted(wanted, url.plain_options(&work_name)).await?;

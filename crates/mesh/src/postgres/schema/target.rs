@@ -9,7 +9,7 @@ use tokio::time::Instant;
 use crate::base::config::DatabaseUrl;
 use crate::base::errors::describe;
 use crate::postgres::errors::is_outage;
-use crate::postgres::pooler;
+use crate::postgres::{pooler, sandboxed};
 
 /// How long `migrate` waits for its database. A process manager gives up on a program that fails at once, again and again.
 const REACHED_WITHIN: Duration = Duration::from_secs(60);
@@ -36,6 +36,7 @@ pub(crate) struct Reached<'a> {
 impl<'a> Reached<'a> {
     /// Waits until the database takes a connection with this `application_name`.
     pub(crate) async fn wait_for(url: &'a DatabaseUrl, name: &str) -> sqlx::Result<Self> {
+        sandboxed::check_address(&url.plain_options(name))?;
         let deadline = Instant::now() + REACHED_WITHIN;
         loop {
             match pooler::accepted(url.connect_options(name), url.plain_options(name)).await {
