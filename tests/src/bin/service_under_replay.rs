@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use anyhow::{Context, anyhow};
 use events::{
-    CancelReason, InventoryFailed, InventoryReserved, OrderCancelled, OrderConfirmed, OrderCreated, PaymentProcessed,
-    RefundIssued, RefundReason,
+    CancelReason, FailureReason, InventoryFailed, InventoryReserved, OrderCancelled, OrderConfirmed, OrderCreated,
+    PaymentProcessed, RefundIssued, RefundReason,
 };
 use mesh::prelude::*;
 use payments::domain::Payment;
@@ -83,7 +83,11 @@ impl Subscriber for WrongRefund {
         let (payment_id, refund_id, mut amount) = (charge.payment_id, tx.derive_id("refund"), charge.bill.amount);
         amount.minor -= 100;
         store::refund(&mut *tx, order_id, payment_id, refund_id).await?;
-        tx.publish(&RefundIssued { order_id, payment_id, refund_id, amount, reason: RefundReason::InventoryFailed })?;
+        let reason = match received.event.reason {
+            FailureReason::UnknownSku => RefundReason::UnknownSku,
+            _ => RefundReason::InventoryFailed,
+        };
+        tx.publish(&RefundIssued { order_id, payment_id, refund_id, amount, reason })?;
         Ok(Handled::Compensated("refund"))
     }
 }

@@ -1,6 +1,6 @@
 //! Performs the runs of one file, each in a fresh mesh.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 
 use cli_base::output::{Format, Progress, say};
 use replay::{Flow, FlowReport, Header, Options, Replayed, Sandbox};
@@ -35,6 +35,8 @@ struct Pass<'a> {
     noted: HashMap<Uuid, Noted>,
     /// The flows of which a second run has to show the values that vary.
     to_repeat: HashMap<Uuid, FirstRun>,
+    /// The services in whose database a flow with other events has left other rows.
+    diverged: BTreeSet<String>,
     /// The flows as the file should have them, with `--standalone`.
     flows: Vec<Flow>,
 }
@@ -102,7 +104,14 @@ impl<'a> FileReplay<'a> {
         let mut recorders = Recorders::start(servers, &recorded).await.map_err(did_not_start)?;
         let update =
             source.header.clone().filter(|_| self.evidence.updates()).map(|it| Update::new(source, it)).transpose()?;
-        let mut pass = Pass { run, update, noted: HashMap::new(), to_repeat: HashMap::new(), flows: Vec::new() };
+        let mut pass = Pass {
+            run,
+            update,
+            noted: HashMap::new(),
+            to_repeat: HashMap::new(),
+            diverged: BTreeSet::new(),
+            flows: Vec::new(),
+        };
         let mut done = 0;
         for part in source.parts()? {
             for flow in part?.flows {
@@ -138,7 +147,12 @@ impl<'a> FileReplay<'a> {
 
         let mut report = FlowReport::new(&captured, self.source.header.as_ref(), &replayed, mesh.services());
         let has_same_events = report.same;
-        let rows = RowComparison::new([&captured, &replayed.flow], written, &self.evidence);
+        let mut rows = RowComparison::new([&captured, &replayed.flow], written, &self.evidence);
+        if has_same_events {
+            rows.leave_out(&pass.diverged);
+        } else {
+            pass.diverged.extend(rows.differences.iter().map(|difference| difference.service.clone()));
+        }
         add_rows(&mut report, &rows);
         report.captured_state = self.judge.state(&captured);
         report.replayed_state = self.judge.state(&replayed.flow);

@@ -1,6 +1,6 @@
 //! Compares what a flow has written with what its file expects, and decides which writes the file gets. No I/O.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use replay::writes::{Writes, WritesByStart};
 use replay::{Difference, Flow};
@@ -13,7 +13,7 @@ pub(super) struct RowComparison {
     pub(super) differences: Vec<Difference>,
     /// The values that differ from run to run.
     pub(super) not_compared: Vec<String>,
-    /// Whether the file has no writes for one of the services.
+    /// Whether the writes of one of the services were not compared.
     pub(super) only_events: bool,
     /// The expected writes, with all that two runs have shown to vary.
     expected: WritesByStart,
@@ -67,6 +67,13 @@ impl RowComparison {
             comparison.runs.insert(service, ServiceRun { start, writes, is_expected, is_trusted });
         }
         comparison
+    }
+
+    /// Drops the differences in these services. An earlier flow has left other rows there, so they say nothing about this one.
+    pub(super) fn leave_out(&mut self, services: &BTreeSet<String>) {
+        let count_before = self.differences.len();
+        self.differences.retain(|difference| !services.contains(&difference.service));
+        self.only_events |= self.differences.len() < count_before;
     }
 
     /// The writes that the file should have, if the flow has given the captured result.
