@@ -26,7 +26,7 @@ async function openDeadLetter(page, flow) {
 
 /** @param {Page} page @param {"Redrive" | "Discard"} action @param {string} reason */
 async function act(page, action, reason) {
-  await page.getByRole("link", { name: action }).click();
+  await page.getByRole("link", { name: new RegExp(`^${action}\\b`) }).click();
   await expect(page.locator("#preview")).toHaveText(/^\s*1\s*selected\s*$/);
   await page.getByLabel("Reason").fill(reason);
   await page.getByRole("button", { name: `${action} 1 dead letter` }).click();

@@ -33,7 +33,7 @@ pub(crate) fn learn(name: &str, one: &Json, other: &Json, varying: &mut BTreeSet
 fn add_values(name: &str, json: &Json, values: &mut BTreeMap<String, Vec<String>>) {
     match json {
         Json::Object(fields) => {
-            fields.iter().for_each(|(field, it)| add_values(&format!("{name}.{field}"), it, values))
+            fields.iter().for_each(|(field, it)| add_values(&format!("{name}.{field}"), it, values));
         }
         Json::Array(items) => items.iter().for_each(|item| add_values(&format!("{name}[]"), item, values)),
         Json::Null => {}
