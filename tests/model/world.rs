@@ -138,11 +138,11 @@ impl World {
             (Service::Orders, Event::InventoryReserved) => self.act_on_order(ordering::Input::InventoryReserved),
             (Service::Orders, Event::PaymentDeclined) => self.act_on_order(ordering::Input::PaymentDeclined),
             (Service::Orders, Event::RefundIssued) => {
-                self.act_on_order(ordering::Input::RefundIssued("inventory_failed".into()))
+                self.act_on_order(ordering::Input::RefundIssued("inventory_failed".into()));
             }
             (Service::Payments, Event::OrderCreated) => self.act_on_payment(paying::Input::OrderCreated(bill())),
             (Service::Payments, Event::InventoryFailed) => {
-                self.act_on_payment(paying::Input::InventoryFailed("out_of_stock".into()))
+                self.act_on_payment(paying::Input::InventoryFailed("out_of_stock".into()));
             }
             (Service::Payments, Event::OrderCancelled) => self.act_on_payment(paying::Input::OrderCancelled),
             (Service::Inventory, Event::OrderCreated) => self.act_on_stock(&stocking::Input::OrderCreated(demand())),
