@@ -74,16 +74,14 @@ impl Service {
         files.retain(|file| is_script(file) || is_among(file, &OTHER_CODE, &OTHER_MANIFESTS));
 
         let code = Vec::from_iter(files.iter().filter(|file| !is_sql(file)).map(|file| text_of(file)));
-        let is_named = |name: &str| {
-            code.iter()
-                .chain(settings.iter().copied())
-                .chain(migrate.into_iter().flatten())
-                .any(|text| text.contains(name))
-        };
+        let texts = code.iter().chain(settings.iter().copied()).chain(migrate.into_iter().flatten());
+        // Searching all code for each file's name would take seconds in a large repository.
+        let about_sql = Vec::from_iter(texts.filter(|text| text.contains(".sql")));
+        let is_named = |name: &str| about_sql.iter().any(|text| text.contains(name));
         // SQL that nothing names is code only in a folder, where a tool finds it, and only if it is no backup.
         let is_stray = |file: &Path| {
             let is_in_folder = file.parent() != Some(&folder);
-            !is_named(&file.file_name().unwrap_or_default().to_string_lossy()) && (!is_in_folder || is_dump(file))
+            (!is_in_folder || is_dump(file)) && !is_named(&file.file_name().unwrap_or_default().to_string_lossy())
         };
         files.retain(|file| !is_sql(file) || !is_stray(file));
 
