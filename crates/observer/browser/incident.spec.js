@@ -132,17 +132,17 @@ test("a list that is filtered by state and time has its total, and a way back", 
 });
 
 test("a dead letter that is redriven or discarded keeps its page, which leads to its flow and back", async () => {
-  const kim = await open("kim", `dead?service=inventory&flow=${seeded.hostile}`);
+  const kim = await open("kim", `dead?service=payments&flow=${seeded.hostile}`);
   await kim.getByRole("link", { name: "Discard", exact: true }).click();
   await submit(kim, "Discard 1 dead letter", "nobody placed it");
   await kim.locator("#members a.mono").click();
-  await expect(kim.locator("#why")).toContainText(/Discarded at inventory[^]*By kim, .*because: nobody placed it/);
+  await expect(kim.locator("#why")).toContainText(/Discarded at payments[^]*By kim, .*because: nobody placed it/);
   await expectAccessible(kim);
   await kim.locator("#why .notice", { hasText: "Discarded" }).getByRole("link", { name: "Open the dead letter" }).click();
   await expect(kim.locator("#acts")).toContainText(/Discarded By kim, .*because: nobody placed it/);
   await expectAccessible(kim);
   const discarded = await kim.locator("h1").innerText();
-  await kim.goto("dead?service=inventory");
+  await kim.goto("dead?service=payments");
   await kim.getByRole("link", { name: "Discarded" }).click();
   await expect(kim.locator("tbody tr")).toHaveText([new RegExp(`${discarded}[^]*by kim`)]);
   await expectAccessible(kim);
