@@ -69,8 +69,8 @@ pub(super) fn adopt(
             let mut changes = Changes::new(&application.root);
             changes.edit(FILE, |text| Ok(text.replace(&on_tsx, &compiled)))?;
             changes.write()?;
-        } else {
-            add(progress, "Install tsx, with which mesh.toml runs the service's file", false, &tsx);
+        } else if !tsx.is_empty() {
+            install_tsx(manager.add(application, false, &tsx), progress);
         }
     } else {
         progress.wait_for(format!(
@@ -83,6 +83,17 @@ pub(super) fn adopt(
     library::keep(application, &application.root, &tarball, workspace, progress)?;
     manifest.leave_edits(service, &file, progress);
     Ok(report)
+}
+
+/// pnpm fails on an install script that the workspace has not allowed, and only the user may allow one.
+fn install_tsx(mut command: Vec<&str>, progress: &mut Progress) {
+    const PURPOSE: &str = "Install tsx, with which mesh.toml runs the service's file";
+    if command[0] == "pnpm" {
+        command.push("--allow-build=esbuild");
+        progress.wait_for(format!("{PURPOSE}, and allow the install script of its esbuild:\n{}", command.join(" ")));
+    } else {
+        progress.run(PURPOSE, &command);
+    }
 }
 
 /// The keys that run the service's file.

@@ -116,9 +116,15 @@ async fn two_members_of_a_pnpm_workspace() {
     ]);
     add_node(&workspace).await;
     shell(&workspace, &format!("npm install --global --prefix .. {PNPM}; git init --quiet; pnpm install")).await;
-    for name in ["till", "kiosk"] {
-        let check = "pnpm install --frozen-lockfile; pnpm run --if-present build; pnpm test";
-        adopt(&member(&workspace, &format!("apps/{name}")), name, check).await;
-    }
+    let check = "pnpm install --frozen-lockfile; pnpm run --if-present build; pnpm test";
+    adopt(&member(&workspace, "apps/till"), "till", check).await;
     assert!(workspace.read("apps/till/mesh.toml").contains(r#"command = ["node", "dist/mesh-service.js"]"#));
+
+    // Without a compiler it needs tsx, whose install script is for the user to allow.
+    let kiosk = member(&workspace, "apps/kiosk");
+    let printed = kiosk.expect(0, "init . --service kiosk").await.out;
+    shell(&kiosk, check).await;
+    shell(&kiosk, &code_of_step(&printed, "of its esbuild:")).await;
+    kiosk.expect(0, "sync").await;
+    shell(&kiosk, check).await;
 }
