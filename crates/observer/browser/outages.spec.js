@@ -65,7 +65,7 @@ test.describe("a second observer, with a login", { tag: "@shop" }, () => {
     try {
       await expect(() => page.goto(`http://${address}/dead`)).toPass({ timeout: 60_000 });
       await expect(page.getByRole("link", { name: `${project.reader}/` })).toBeVisible();
-      await expect(page.getByRole("link", { name: /Redrive|Discard/ })).toHaveCount(0);
+      await expect(page.getByRole("link", { name: /(Redrive|Discard)\b/ })).toHaveCount(0);
       expect((await page.goto(`http://${address}/operations/redrive?service=${project.reader}&ids=1`))?.status()).toBe(403);
 
       await page.goto(`http://${address}/flows?state=completed`);
