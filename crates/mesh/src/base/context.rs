@@ -58,6 +58,8 @@ pub struct ServiceContext {
     pub(crate) runs_alone: RunsAlone,
     /// Whether handlers' statements may share transactions in this database, as of the last check.
     pub(crate) is_database_plain: AtomicBool,
+    /// True in a sidecar until its program has first passed a health check.
+    pub(crate) awaits_program: AtomicBool,
     /// Set at the start, because the runtime's own connections hide it. A test bed uses the level of its pool's sessions.
     pub(crate) isolation: OnceLock<Isolation>,
     /// The only outside calls that may be made, while `explore` runs the demo requests.
@@ -91,6 +93,7 @@ impl ServiceContext {
             undeclared: Undeclared::default(),
             runs_alone: RunsAlone::default(),
             is_database_plain: AtomicBool::new(false),
+            awaits_program: AtomicBool::new(false),
             isolation: OnceLock::new(),
             real_calls: std::env::var(replay::protocol::REAL_CALLS_VARIABLE).ok(),
         })

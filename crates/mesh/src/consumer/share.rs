@@ -1,6 +1,7 @@
 //! Connects a replica's [`ordering::Share`] to its process and to the broker.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use futures_util::future::OptionFuture;
 use ordering::catch_up::{self, Read};
@@ -108,8 +109,11 @@ impl<I: Inbox> Consumer<I> {
         let Some(replica) = &mut self.replica else { return };
         let (context, buckets_before) = (&self.delivery.context, replica.share.buckets());
         let changes = context.history.changes();
+        // A sidecar whose program has never worked would only hold up the keys that it took from a working replica.
+        let stays_out =
+            context.awaits_program.load(Ordering::Relaxed) && buckets_before == 0 && replica.share.has_available_peer();
         let health = Health {
-            can_work: !is_stopping && context.history.is_verified() && !context.links.is_unavailable(),
+            can_work: !is_stopping && !stays_out && context.history.is_verified() && !context.links.is_unavailable(),
             // Without a database, the claims that a replica left behind would each cost an attempt.
             is_cut_off: I::SHARES && self.gate.is_outage_lasting(),
             is_database_new: std::mem::replace(&mut replica.database_changes, changes) != changes,

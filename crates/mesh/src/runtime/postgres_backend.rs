@@ -191,7 +191,7 @@ impl Backend for Service {
                 lifecycle.spawn_essential("hints", soft.clone().run_until_cancelled_owned(following));
             }
             self.timers.into_iter().for_each(|start| start(&mesh));
-            self.program_health.into_iter().for_each(|health| remote::readiness::watch(health, lifecycle));
+            self.program_health.into_iter().for_each(|health| remote::readiness::watch(health, context, lifecycle));
         }
         let routes = if *role == Role::Relay { axum::Router::new() } else { self.routes };
         Parts {

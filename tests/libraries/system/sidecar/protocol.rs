@@ -265,6 +265,15 @@ async fn the_events_of_a_key_are_committed_in_order_across_replicas_and_retries(
     until(&world.pool, "select (count(*), count(*) filter (where attempt > 1) >= 20) from note", "(60,t)").await;
     let overtaken = "select count(*) from note a join note b using (key) where a.n <= b.n and a.position > b.position";
     until(&world.pool, overtaken, 0).await;
+
+    let closed = tokio::net::TcpSocket::new_v4().unwrap();
+    closed.bind(([127, 0, 0, 1], 0).into()).unwrap();
+    let without_program = world.sidecar_of(closed.local_addr().unwrap(), ([127, 0, 0, 1], 0).into());
+    until_served(&without_program, "/readyz", "the program does not listen").await;
+    // Three times what a replica needs to join.
+    wait::elapse(std::time::Duration::from_secs(4)).await;
+    let log = without_program.log_tail(10_000);
+    assert!(!log.contains("share of the keys has changed"), "it has taken keys from working replicas:\n{log}");
 }
 
 /// The backlog is longer than the acknowledgement window, and would take twenty minutes at its rate.

@@ -65,12 +65,17 @@ impl Scripted {
     }
 
     pub(super) fn sidecar_at(&self, address: SocketAddr) -> ChildProcess {
+        self.sidecar_of(self.address, address)
+    }
+
+    /// Starts a sidecar that posts to the program at this address.
+    pub(super) fn sidecar_of(&self, program: SocketAddr, address: SocketAddr) -> ChildProcess {
         let sidecar = self
             .project
             .program(&format!("sidecar notes --listen {address}"))
             .env("MESH_SUBSCRIBERS", "apps/notes/subscribers.toml")
             .env("MESH_WEBHOOK_SECRET", format!("whsec_{} {SECRET}", "A".repeat(32)))
-            .env("MESH_PROGRAM_URL", format!("http://{}", self.address));
+            .env("MESH_PROGRAM_URL", format!("http://{program}"));
         ChildProcess::spawn(sidecar).unwrap()
     }
 

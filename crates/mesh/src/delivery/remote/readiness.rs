@@ -1,10 +1,12 @@
 //! Keeps a sidecar unready while its program cannot work, so that a rollout of a broken program stops at its first pod.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use tokio::time::Instant;
 
+use crate::base::context::ServiceContext;
 use crate::base::lifecycle::{Check, Lifecycle};
 use crate::handler::remote::health::{Condition, ProgramHealth};
 
@@ -15,10 +17,11 @@ const RETRY_EVERY: Duration = Duration::from_millis(100);
 const ASK_AGAIN_EVERY: Duration = Duration::from_millis(500);
 
 /// Adds the check `program`.
-pub(crate) fn watch(health: Arc<ProgramHealth>, lifecycle: &Lifecycle) {
+pub(crate) fn watch(health: Arc<ProgramHealth>, context: &Arc<ServiceContext>, lifecycle: &Lifecycle) {
+    context.awaits_program.store(true, Ordering::Relaxed);
     lifecycle.readiness().with_program();
     lifecycle.readiness().set_versions(health.versions());
-    let checking = check(health, lifecycle.clone());
+    let checking = check(health, Arc::clone(context), lifecycle.clone());
     lifecycle.spawn_essential("program", lifecycle.soft().clone().run_until_cancelled_owned(checking));
 }
 
@@ -32,7 +35,7 @@ pub(crate) async fn until_working(health: &ProgramHealth, within: Duration) -> a
     Ok(())
 }
 
-async fn check(health: Arc<ProgramHealth>, lifecycle: Lifecycle) {
+async fn check(health: Arc<ProgramHealth>, context: Arc<ServiceContext>, lifecycle: Lifecycle) {
     let readiness = lifecycle.readiness();
     let mut was_down = false;
     loop {
@@ -45,7 +48,10 @@ async fn check(health: Arc<ProgramHealth>, lifecycle: Lifecycle) {
         readiness.set_versions(health.versions());
         match condition.problem() {
             Some(why) => readiness.fails(Check::Program, why),
-            None => readiness.holds(Check::Program),
+            None => {
+                context.awaits_program.store(false, Ordering::Relaxed);
+                readiness.holds(Check::Program);
+            }
         }
         readiness.set_program_needs_restart(health.needs_restart());
         let pause = match condition {
