@@ -132,10 +132,15 @@ test("a list that is filtered by state and time has its total, and a way back", 
 });
 
 test("a dead letter that is redriven or discarded keeps its page, which leads to its flow and back", async () => {
-  const kim = await open("kim", `dead?service=payments&flow=${seeded.hostile}`);
-  await kim.getByRole("link", { name: "Discard", exact: true }).click();
-  await submit(kim, "Discard 1 dead letter", "nobody placed it");
-  await kim.locator("#members a.mono").click();
+  const kim = await open("kim", "dead");
+  // While either is still a dead letter, the flow is said to wait for that one.
+  for (const service of ["inventory", "payments"]) {
+    await kim.goto(`dead?service=${service}&flow=${seeded.hostile}`);
+    await kim.getByRole("link", { name: "Discard", exact: true }).click();
+    await submit(kim, "Discard 1 dead letter", "nobody placed it");
+    await kim.locator("#members a.mono").click();
+    await expect(kim.locator("#redrives li", { hasText: `${service}/` })).toContainText(/By kim, .*because: nobody placed it/);
+  }
   await expect(kim.locator("#why")).toContainText(/Discarded at payments[^]*By kim, .*because: nobody placed it/);
   await expectAccessible(kim);
   await kim.locator("#why .notice", { hasText: "Discarded" }).getByRole("link", { name: "Open the dead letter" }).click();
