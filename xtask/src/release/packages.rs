@@ -52,7 +52,7 @@ impl Packages {
         if self.trial {
             [Registry::Npm, Registry::Pypi].into_iter().try_for_each(|registry| trial::run(registry, &out))?;
             let [npm_package, _] = libraries::files();
-            runners::run(&out.join(npm_package))?;
+            runners::run(&out.join(npm_package), &prefix.path().join("bin/meshctl"))?;
         }
         Ok(())
     }

@@ -20,7 +20,7 @@ const LOWEST_TSC: &str = "for module in commonjs nodenext; do
     ! grep --invert-match --regexp '^../node_modules/' --regexp '^ ' printed || exit 1
 done";
 
-pub(super) fn run(package: &Path) -> anyhow::Result<()> {
+pub(super) fn run(package: &Path, meshctl: &Path) -> anyhow::Result<()> {
     let (home, files) = (testkit::scratch::dir("runners")?, tree::root().join("libraries/runners"));
     let [manifest, lock] = ["package.json", "package-lock.json"].map(|file| fs::read_to_string(files.join(file)));
     let runtime = tokio::runtime::Builder::new_current_thread().build()?;
@@ -29,7 +29,8 @@ pub(super) fn run(package: &Path) -> anyhow::Result<()> {
     fs::create_dir(&project)?;
     for line in [SET_UP, TS_JEST, LOWEST_TSC] {
         let mut shell = Command::new("sh");
-        tree::run(shell.args(["-c", line]).env("FILES", &files).env("PACKAGE", package).current_dir(&project))?;
+        shell.args(["-c", line]).env("FILES", &files).env("PACKAGE", package).env("MESHCTL", meshctl);
+        tree::run(shell.current_dir(&project))?;
     }
     println!("ts-jest and the lowest TypeScript passed");
     Ok(())
