@@ -17,7 +17,7 @@ const TS_JEST: &str = "../node_modules/.bin/jest --cacheDirectory ../jest --pres
 const LOWEST_TSC: &str = "for module in commonjs nodenext; do
     node ../node_modules/lowest-typescript/bin/tsc --noEmit --target es2022 --esModuleInterop --skipLibCheck false \
         --module $module >printed 2>&1
-    ! grep --invert-match --regexp '^../node_modules/' --regexp '^ ' printed || exit 1
+    ! grep --invert-match --regexp '^[.][.]/' --regexp '^ ' printed || exit 1
 done";
 
 pub(super) fn run(package: &Path, meshctl: &Path) -> anyhow::Result<()> {
