@@ -2,11 +2,14 @@
 
 use std::time::Duration;
 
+use ::control::endpoint::Endpoint;
+use ::control::status::StatusReply;
+use ::control::{Reply, Request, View};
 use async_nats::{Message, StatusCode};
 use futures_util::StreamExt;
 use mesh::patience;
 use serde::de::DeserializeOwned;
-use serde_json::Value;
+use serde_json::{Value, json};
 use tokio::time::{Instant, timeout_at};
 
 use crate::broker::{ANSWER_WITHIN, Broker, RequestError, service_error};
@@ -19,45 +22,40 @@ pub fn subject(service: &str, endpoint: &str) -> String {
     format!("mesh.ctl.{service}.{endpoint}")
 }
 
-/// Calls an endpoint on any one replica, with an empty request.
+/// Sends a request to any one replica.
 ///
 /// # Errors
 /// See [`RequestError`].
-pub async fn ask<A: DeserializeOwned>(broker: &Broker, service: &str, endpoint: &str) -> Result<A, RequestError> {
-    let subject = subject(service, endpoint);
-    read(&subject, &broker.request(&subject, Vec::new()).await?)
+pub async fn ask<R: Request>(broker: &Broker, service: &str, request: &R) -> Result<R::Reply, RequestError> {
+    ask_at(broker, &request.endpoint().subject(service), &json!(request)).await
 }
 
-/// Calls an endpoint on any one replica, with a JSON request.
-///
-/// # Errors
-/// As [`ask`].
-pub async fn ask_for<A: DeserializeOwned>(
+/// Like [`ask`], and reads the reply as a `V`.
+pub async fn ask_as<V: View>(
     broker: &Broker,
     service: &str,
-    endpoint: &str,
-    question: &Value,
-) -> Result<A, RequestError> {
-    let subject = subject(service, endpoint);
-    read(&subject, &broker.request(&subject, question.to_string().into_bytes()).await?)
+    request: &impl Request<Reply = V::Of>,
+) -> Result<V, RequestError> {
+    ask_at(broker, &request.endpoint().subject(service), &json!(request)).await
 }
 
-/// Calls an endpoint on every replica. The result is empty when none replies.
+/// Sends JSON to any one responder on a subject.
+pub async fn ask_at<A: DeserializeOwned>(broker: &Broker, subject: &str, body: &Value) -> Result<A, RequestError> {
+    read(subject, &broker.request(subject, body.to_string().into_bytes()).await?)
+}
+
+/// The status of every replica. The result is empty when none replies.
 ///
 /// # Errors
 /// When the request cannot be sent, or a reply cannot be parsed.
-pub async fn ask_all<A: DeserializeOwned>(
-    broker: &Broker,
-    service: &str,
-    endpoint: &str,
-) -> Result<Vec<A>, RequestError> {
-    ask_everybody(broker, &subject(service, endpoint)).await
+pub async fn statuses(broker: &Broker, service: &str) -> Result<Vec<Reply<StatusReply>>, RequestError> {
+    ask_everybody(broker, &Endpoint::Status.subject(service)).await
 }
 
 /// Collects the replies of every responder on a subject. The result is empty when none replies.
 ///
 /// # Errors
-/// As [`ask_all`].
+/// As [`statuses`].
 pub async fn ask_everybody<A: DeserializeOwned>(broker: &Broker, subject: &str) -> Result<Vec<A>, RequestError> {
     replies(broker, subject).await?.iter().map(|reply| read(subject, &reply.payload)).collect()
 }

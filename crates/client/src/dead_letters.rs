@@ -1,8 +1,6 @@
 //! Reads the dead letters of a service, for the commands that count them.
 
-use ::control::dead::{LIMIT_MAX, Page, Summary};
-use ::control::endpoint::Endpoint;
-use serde_json::{Value, json};
+use ::control::dead::{Filter, LIMIT_MAX, ListRequest, Summary};
 
 use crate::broker::{Broker, RequestError};
 use crate::control;
@@ -28,23 +26,23 @@ impl Waiting {
 
 /// Reads the dead letters with this reason, or all of them.
 pub async fn waiting(broker: &Broker, service: &str, reason: Option<&str>) -> Result<Waiting, RequestError> {
-    matching(broker, service, &json!({ "reason": reason })).await
+    matching(broker, service, Filter { reason: reason.map(str::to_owned), ..Filter::default() }).await
 }
 
 /// Reads the dead letters of one subscriber, which the service need not have.
 pub async fn of_subscriber(broker: &Broker, service: &str, subscriber: &str) -> Result<Waiting, RequestError> {
-    matching(broker, service, &json!({ "subscriber": subscriber })).await
+    matching(broker, service, Filter { subscriber: Some(subscriber.to_owned()), ..Filter::default() }).await
 }
 
-async fn matching(broker: &Broker, service: &str, filter: &Value) -> Result<Waiting, RequestError> {
-    let (mut letters, mut cursor) = (Vec::new(), None::<i64>);
+async fn matching(broker: &Broker, service: &str, filter: Filter) -> Result<Waiting, RequestError> {
+    let mut request = ListRequest { filter, limit: Some(LIMIT_MAX), cursor: None };
+    let mut letters = Vec::new();
     loop {
-        let question = json!({ "filter": filter, "limit": LIMIT_MAX, "cursor": cursor });
-        let page: Page = control::ask_for(broker, service, Endpoint::DeadList.name(), &question).await?;
-        cursor = page.next_cursor;
+        let page = control::ask(broker, service, &request).await?;
+        request.cursor = page.next_cursor;
         letters.extend(page.letters);
-        if cursor.is_none() || letters.len() >= READ_MAX {
-            return Ok(Waiting { letters, is_cut: cursor.is_some() });
+        if request.cursor.is_none() || letters.len() >= READ_MAX {
+            return Ok(Waiting { letters, is_cut: request.cursor.is_some() });
         }
     }
 }

@@ -7,13 +7,13 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
-use ::control::endpoint::Endpoint;
+use ::control::View;
 use ::control::operation::ShowRequest;
 pub use ::control::operation::Trouble;
 use cli_base::outcome::Failure;
 use cli_base::output::{Escaped, Progress, say};
 use serde::{Deserialize, Serialize};
-use serde_json::{Map, Value, json};
+use serde_json::{Map, Value};
 use tokio::time::Instant;
 use uuid::Uuid;
 
@@ -58,6 +58,10 @@ pub struct Operation {
     pub rest: Map<String, Value>,
 }
 
+impl View for Operation {
+    type Of = ::control::operation::Progress;
+}
+
 impl Operation {
     /// Whether it finished and every item succeeded.
     pub fn is_right(&self) -> bool {
@@ -81,7 +85,7 @@ impl Operation {
                 self.service, self.operation_id
             ));
         }
-        let question = json!(ShowRequest { operation_id: self.operation_id });
+        let request = ShowRequest { operation_id: self.operation_id };
         let mut moved = (self.done(), Instant::now());
         while self.state == "running" {
             bar.at(self.done());
@@ -95,7 +99,7 @@ impl Operation {
                 )));
             }
             tokio::time::sleep(POLL_INTERVAL).await;
-            let asked = control::ask_for(broker, &self.service, Endpoint::OperationShow.name(), &question).await;
+            let asked = control::ask_as(broker, &self.service, &request).await;
             *self = asked.map_err(|error| error.during(format!("cannot follow operation {}", self.operation_id)))?;
         }
         Ok(())
@@ -159,6 +163,8 @@ impl fmt::Display for Operations {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     fn operation(state: &str, outcomes: &Value, troubles: &Value) -> Operation {

@@ -5,9 +5,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ::control::Reply;
-use ::control::endpoint::Endpoint;
-use ::control::status::Report;
 use cli_base::outcome::Failure;
 use flows::Heartbeat;
 use futures_util::StreamExt;
@@ -36,7 +33,7 @@ impl Replicas {
         let unknown = |why: &str| Failure::unreachable(format!("cannot tell which subscribers {service} runs: {why}"));
         let heartbeats = broker.client.subscribe(format!("mesh.ops.{service}")).await;
         let mut heartbeats = heartbeats.map_err(|error| unknown(&error.to_string()))?;
-        let answers = control::ask_all::<Reply<Report>>(broker, service, Endpoint::Status.name()).await;
+        let answers = control::statuses(broker, service).await;
         let answers = answers.map_err(|error| unknown(&error.to_string()))?;
         if answers.is_empty() {
             return Err(unknown("no replica answers; start it"));
@@ -55,7 +52,8 @@ impl Replicas {
             }
         }
         found.retain(|_, subscribers| !subscribers.is_empty());
-        let is_ready = |instance| answers.iter().any(|answer| answer.instance == instance && answer.content.ready);
+        let is_ready =
+            |instance| answers.iter().any(|answer| answer.instance == instance && answer.content.readiness.ready);
         let replica = |(instance, subscribers)| Replica { subscribers, is_ready: is_ready(instance) };
         Ok(Self(found.into_iter().map(replica).collect()))
     }

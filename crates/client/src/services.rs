@@ -9,12 +9,13 @@ mod asked;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use ::control::endpoint::Endpoint;
+use ::control::{Request, View};
 use cli_base::outcome::{Failure, Outcome};
 use cli_base::output::say;
 use futures_util::future::join_all;
 use project::nats::Declaration;
 use serde::Deserialize;
-use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::time::timeout;
 
@@ -38,11 +39,11 @@ pub type Verbs = BTreeSet<String>;
 struct Info {
     name: String,
     #[serde(default)]
-    endpoints: Vec<Endpoint>,
+    endpoints: Vec<EndpointInfo>,
 }
 
 #[derive(Debug, Deserialize)]
-struct Endpoint {
+struct EndpointInfo {
     subject: String,
 }
 
@@ -132,21 +133,21 @@ fn discovered(infos: &[Info], expected: BTreeSet<String>) -> Asked<Verbs> {
     Asked { answered, missing: Missing { silent, ..Missing::default() } }
 }
 
-/// Returns the named service without checking it, or else all services that have the endpoint `endpoint_name`. Missing services
+/// Returns the named service without checking it, or else all services that have the endpoint. Missing services
 /// are reported on standard error.
 ///
 /// # Errors
 /// When no service is named, and the broker does not reply or no service has the endpoint.
-pub async fn find(broker: &Broker, named: Option<&str>, endpoint_name: &str) -> anyhow::Result<Asked<()>> {
+pub async fn find(broker: &Broker, named: Option<&str>, endpoint: Endpoint) -> anyhow::Result<Asked<()>> {
     if let Some(service) = named {
         return Ok(Asked::alone(service, ()));
     }
-    let found = with_endpoint(endpoint_name, discover(broker, BTreeSet::new()).await?);
+    let found = with_endpoint(endpoint.name(), discover(broker, BTreeSet::new()).await?);
     if !found.missing.is_nothing() {
         say(format_args!("{}: continuing with the other services", found.missing));
     }
     if found.answered.is_empty() {
-        Err(Failure::unreachable(format!("no service answers {endpoint_name}")))
+        Err(Failure::unreachable(format!("no service answers {}", endpoint.name())))
     } else {
         Ok(found)
     }
@@ -161,21 +162,20 @@ fn with_endpoint(endpoint_name: &str, discovered: Asked<Verbs>) -> Asked<()> {
 ///
 /// # Errors
 /// When no service replies; for a named service, also its own error.
-pub async fn ask<A: DeserializeOwned>(
+pub async fn ask<V: View>(
     broker: &Broker,
     named: Option<&str>,
-    endpoint_name: &str,
-    question: &Value,
-) -> anyhow::Result<Asked<A>> {
+    request: &impl Request<Reply = V::Of>,
+) -> anyhow::Result<Asked<V>> {
+    let endpoint = request.endpoint();
     if let Some(service) = named {
-        let answer = control::ask_for(broker, service, endpoint_name, question).await;
-        let answer = answer.map_err(|error| error.during(format!("cannot ask {service} for {endpoint_name}")))?;
+        let answer = control::ask_as(broker, service, request).await;
+        let answer = answer.map_err(|error| error.during(format!("cannot ask {service} for {}", endpoint.name())))?;
         return Ok(Asked::alone(service, answer));
     }
-    let found = find(broker, None, endpoint_name).await?;
+    let found = find(broker, None, endpoint).await?;
     let services: Vec<String> = found.answered.into_keys().collect();
-    let answers =
-        join_all(services.iter().map(|service| control::ask_for::<A>(broker, service, endpoint_name, question))).await;
+    let answers = join_all(services.iter().map(|service| control::ask_as(broker, service, request))).await;
     let mut asked = Asked::without(found.missing);
     services.into_iter().zip(answers).for_each(|(service, answer)| asked.take(service, answer));
     if asked.answered.is_empty() {
@@ -196,7 +196,7 @@ mod tests {
     fn info(name: &str, endpoint_names: &[&str]) -> Info {
         let endpoints = endpoint_names
             .iter()
-            .map(|endpoint_name| Endpoint { subject: format!("mesh.ctl.{name}.{endpoint_name}") })
+            .map(|endpoint_name| EndpointInfo { subject: format!("mesh.ctl.{name}.{endpoint_name}") })
             .collect();
         Info { name: name.to_owned(), endpoints }
     }
@@ -216,7 +216,7 @@ mod tests {
             info("loyalty", &["status", "dead.list"]),
             info("notifications", &["status"]),
             // A service on the same NATS that does not use this runtime.
-            Info { name: "billing".to_owned(), endpoints: vec![Endpoint { subject: "billing.ask".to_owned() }] },
+            Info { name: "billing".to_owned(), endpoints: vec![EndpointInfo { subject: "billing.ask".to_owned() }] },
         ];
         let consumers = [
             durable("loyalty", &json!({ "_nats.level": "1" })),

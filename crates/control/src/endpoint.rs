@@ -7,7 +7,6 @@ macro_rules! endpoints {
     ($($(#[$doc:meta])* $variant:ident = $name:literal,)*) => {
         /// A control endpoint, which a service serves at `mesh.ctl.<service>.<name>`. A service of an older release lacks some.
         #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-        #[non_exhaustive]
         pub enum Endpoint {
             $($(#[$doc])* $variant,)*
         }

@@ -140,18 +140,6 @@ pub struct Scheduled {
     pub emitter: String,
 }
 
-impl Scheduled {
-    /// Sets the reason `scheduled` on the delivery that scheduled this event, so that its lack of output is not reported as a
-    /// bug.
-    pub fn explain(&self, deliveries: &mut [Delivered]) {
-        let name = self.emitter.split(['/', '@']).nth(1);
-        let is_it = |it: &&mut Delivered| Some(it.event_id) == self.caused_by && Some(it.subscriber.as_str()) == name;
-        for delivery in deliveries.iter_mut().filter(is_it) {
-            delivery.reason.get_or_insert_with(|| "scheduled".to_owned());
-        }
-    }
-}
-
 /// The state of one event for one subscriber.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Delivered {

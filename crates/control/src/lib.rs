@@ -2,8 +2,8 @@
 //!
 //! This crate is a part of the runtime and `meshctl`, and has no stable interface of its own.
 //!
-//! Tools never read a service's database. They send JSON to an [`endpoint`], and get one [`Reply`]. Work that takes long is an
-//! [`operation`]: the service records it, any replica runs it, and the tool polls its progress.
+//! Tools never read a service's database. They send a [`Request`] as JSON to its [`endpoint`], and get one [`Reply`]. Work that takes
+//! long is an [`operation`]: the service records it, any replica runs it, and the tool polls its progress.
 //!
 //! A request with an unknown field is refused, so that a misspelt filter cannot select everything. A reply may have unknown
 //! fields, so that a tool can read a newer service. To fit the broker's `max_payload`, a reply truncates errors, bodies and
@@ -22,12 +22,15 @@ pub mod operation;
 pub mod outbox;
 pub mod rebuild;
 pub mod rehearsal;
+mod request;
 pub mod saga;
 pub mod status;
 pub mod subscriber;
 
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
+
+pub use request::{Request, View};
 
 /// A reply, with the process that sent it.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]

@@ -8,6 +8,8 @@ use time::OffsetDateTime;
 use time::serde::rfc3339;
 use uuid::Uuid;
 
+use crate::endpoint::Endpoint;
+
 /// How long a preview can be confirmed.
 pub const TOKEN_SECONDS: u32 = 900;
 
@@ -33,6 +35,16 @@ impl Action {
             Self::Retry => "retry",
         }
     }
+
+    /// The endpoint that starts it.
+    #[must_use]
+    pub const fn endpoint(self) -> Endpoint {
+        match self {
+            Self::Redrive => Endpoint::DeadRedrive,
+            Self::Discard => Endpoint::DeadDiscard,
+            Self::Retry => Endpoint::OutboxRetry,
+        }
+    }
 }
 
 /// Starts an operation. The reply is its [`Progress`].
@@ -49,6 +61,17 @@ pub struct StartRequest {
     pub who: String,
     /// See [`StartRequest::rate`].
     pub rate_per_second: Option<u16>,
+}
+
+/// A [`StartRequest`] with its action, which selects the endpoint.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[serde(transparent)]
+pub struct Start {
+    /// The action that was previewed.
+    #[serde(skip)]
+    pub action: Action,
+    /// The body.
+    pub request: StartRequest,
 }
 
 impl StartRequest {
@@ -76,6 +99,10 @@ pub struct StopRequest {
     /// The requester, who is recorded with the operation.
     pub who: String,
 }
+
+/// Asks for the latest [`Operations`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+pub struct ListRequest {}
 
 /// The reply of `operation.list`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -8,6 +8,10 @@ use uuid::Uuid;
 
 use crate::operation::Action;
 
+/// Asks for the state of the [`Outbox`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+pub struct OutboxRequest {}
+
 /// The reply of `outbox`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Outbox {
@@ -269,7 +273,11 @@ fn timestamp<S: Serializer>(instant: &Option<OffsetDateTime>, serializer: S) -> 
     instant.map(Timestamp::from_offset).serialize(serializer)
 }
 
-/// The reply of `route.probe`, which commits an event that has no subscribers.
+/// Has the service commit an event that has no subscribers.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+pub struct ProbeRequest {}
+
+/// The reply of `route.probe`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Probed {
     /// The event to look for in the stream.

@@ -3,10 +3,18 @@
 use envelope::Timestamp;
 use serde::{Deserialize, Serialize};
 
-/// Asks for a [`Preview`], or for the subscriber's latest [`Rebuild`].
+/// Asks for the latest [`Rebuild`] of a subscriber.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ShowRequest {
+    /// The subscriber's name.
+    pub subscriber: String,
+}
+
+/// Asks for a [`Preview`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct PreviewRequest {
     /// The subscriber's name.
     pub subscriber: String,
 }

@@ -8,6 +8,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::gap::Gap;
 
+/// Asks for a [`StatusReply`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+pub struct StatusRequest {}
+
 /// The state of one process.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StatusReply {

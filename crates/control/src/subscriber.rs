@@ -24,6 +24,20 @@ pub struct PauseRequest {
     pub revision: Option<i64>,
 }
 
+/// A [`PauseRequest`] with its direction, which selects the endpoint.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[serde(untagged)]
+pub enum Change {
+    /// For `subscriber.pause`.
+    Pause(PauseRequest),
+    /// For `subscriber.resume`.
+    Resume(PauseRequest),
+}
+
+/// Asks for the [`Subscribers`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+pub struct ListRequest {}
+
 /// The subscribers of a service.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Subscribers {

@@ -13,8 +13,7 @@ use std::fmt::Display;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use serde::de::DeserializeOwned;
-use serde_json::Value;
+use control::Request;
 
 pub use batch::Batch;
 pub use planned::{PlannedAct, Status};
@@ -27,9 +26,8 @@ pub trait Services: Sync {
     /// The error of a request.
     type Error: Display + Send;
 
-    /// Calls an endpoint on any one replica of a service.
-    async fn call<A: DeserializeOwned>(&self, service: &str, endpoint: &str, request: &Value)
-    -> Result<A, Self::Error>;
+    /// Sends a request to any one replica of a service.
+    async fn call<R: Request>(&self, service: &str, request: &R) -> Result<R::Reply, Self::Error>;
 
     /// The service's reason, if it has refused the request with a code from 400 to 499.
     fn refusal(error: &Self::Error) -> Option<String>;

@@ -8,8 +8,9 @@ use async_trait::async_trait;
 use contracts::Roles;
 use contracts::catalogue::ServiceEntry;
 use contracts::flow::Flow;
-use flows::{Evidence, Heartbeat, Silence, Survey, Timeline};
-use serde_json::{Value, json};
+use control::endpoint::Endpoint;
+use flows::Survey;
+use serde_json::Value;
 
 use crate::view::{EventSchema, Finding};
 
@@ -42,34 +43,7 @@ pub trait MeshClient: std::fmt::Debug + Send + Sync {
     }
 
     /// Sends a survey's requests, and adds their outcomes to it. A service that takes longer than `timeout` has not answered.
-    ///
-    /// By default it uses [`control`](Self::control), which cannot tell a service that is down from one that is slow.
-    async fn survey(&self, survey: &mut Survey<'_>, timeout: Duration) {
-        for (service, requests) in survey.requests() {
-            for request in requests {
-                let reply =
-                    match tokio::time::timeout(timeout, self.control(&service, "explain", &json!(request))).await {
-                        Ok(Ok(reply)) => serde_json::from_value(reply).map_err(|error| error.to_string()),
-                        Ok(Err(error)) => Err(error.to_string()),
-                        Err(elapsed) => Err(elapsed.to_string()),
-                    };
-                let is_silent = reply.is_err();
-                survey.add(&service, &request, reply.map_err(Silence::Unanswered));
-                if is_silent {
-                    break;
-                }
-            }
-        }
-    }
-
-    /// Asks the services that owe these flows a step about their deliveries. The observer itself uses [`survey`](Self::survey).
-    async fn evidence(
-        &self,
-        timelines: &[Timeline],
-        services: &[ServiceEntry],
-        heartbeats: &BTreeMap<String, Vec<Heartbeat>>,
-        timeout: Duration,
-    ) -> BTreeMap<String, Evidence>;
+    async fn survey(&self, survey: &mut Survey<'_>, timeout: Duration);
 
     /// Whether a service that sends no heartbeat is down, and not merely busy. By default its silence is enough.
     async fn is_down(&self, _service: &str) -> bool {
@@ -77,7 +51,7 @@ pub trait MeshClient: std::fmt::Debug + Send + Sync {
     }
 
     /// Calls a control endpoint of a service.
-    async fn control(&self, service: &str, endpoint: &str, request: &Value) -> Result<Value, ControlError>;
+    async fn control(&self, service: &str, endpoint: Endpoint, request: &Value) -> Result<Value, ControlError>;
 
     /// Returns the capture file of the flow with this key or id, with pseudonyms for the personal fields.
     async fn capture(&self, flow: &str, personal_fields: &BTreeSet<String>) -> anyhow::Result<Vec<u8>>;

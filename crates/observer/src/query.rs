@@ -1,6 +1,7 @@
 //! The methods of [`crate::Observer`] that answer requests. Roles and masking are enforced here, for the API and the pages.
 
 mod act;
+mod ask;
 mod dead;
 mod deliveries;
 mod events;

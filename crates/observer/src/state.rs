@@ -9,11 +9,9 @@ use async_nats::connection::State;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use contracts::Roles;
-use control::dead::{LIMIT_MAX, Page, Summary};
-use control::endpoint::Endpoint;
+use control::dead::{Filter, LIMIT_MAX, ListRequest, StateFilter, Summary};
 use envelope::Timestamp;
 use flows::{Kinds, is_dead_letter};
-use serde::Deserialize;
 use sha2::{Digest, Sha256};
 use tokio::sync::{Semaphore, broadcast};
 use tokio_util::sync::CancellationToken;
@@ -166,14 +164,12 @@ impl Observer {
     ) -> (Vec<Summary>, bool) {
         let (mut letters, mut is_complete) = (Vec::new(), true);
         // Read apart, so that the parked backlog of a paused subscriber hides no dead ones.
-        for state in ["dead", "parked"] {
+        for state in [StateFilter::Dead, StateFilter::Parked] {
             let mut cursor = None;
             for _ in 0..DEAD_PAGES_MAX {
-                let filter = serde_json::json!({ "state": state, "flow": flow });
-                let request = serde_json::json!({ "filter": filter, "limit": LIMIT_MAX, "cursor": cursor });
-                let reply = self.mesh.control(service, Endpoint::DeadList.name(), &request);
-                let reply = tokio::time::timeout(timeout, reply).await.ok().and_then(Result::ok);
-                let Some(page) = reply.and_then(|reply| Page::deserialize(&reply).ok()) else {
+                let filter = Filter { state: Some(state), flow, ..Filter::default() };
+                let request = ListRequest { filter, limit: Some(LIMIT_MAX), cursor };
+                let Ok(Ok(page)) = tokio::time::timeout(timeout, self.ask(service, &request)).await else {
                     return (letters, false);
                 };
                 letters.extend(page.letters.into_iter().filter(|it| is_dead_letter(&it.state, &it.reason)));

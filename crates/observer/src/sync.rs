@@ -9,22 +9,19 @@ mod reader;
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
-use control::dead::LIMIT_MAX;
-use control::endpoint::Endpoint;
+use control::dead::{LIMIT_MAX, ListRequest};
 use control::errors::describe;
 use control::heartbeat::Handler;
 use envelope::Timestamp;
 use flows::Timeline;
 use futures_util::StreamExt;
 use futures_util::future::join_all;
-use serde::Deserialize;
-use serde_json::json;
 use tokio::task::JoinSet;
 
 use crate::clock;
 use crate::state::Observer;
 use crate::store::Explanation;
-use crate::view::{DeadLetter, Freshness};
+use crate::view::Freshness;
 
 pub(crate) use ingest::reset;
 
@@ -107,15 +104,16 @@ async fn check_silent_services(observer: Observer) -> More {
 
 /// Counts one page of each service without a database, as many as the list of dead letters shows.
 async fn count_dead_letters(observer: Observer) -> More {
-    let (request, mut counted) = (json!({ "limit": LIMIT_MAX }), BTreeMap::new());
+    let request = ListRequest { limit: Some(LIMIT_MAX), ..ListRequest::default() };
+    let mut counted = BTreeMap::new();
     for (service, beats) in observer.heartbeats.by_service() {
         if beats.iter().any(|beat| beat.details.database.is_some()) {
             continue;
         }
         // A service in another language may send heartbeats and have no control endpoints.
-        let Ok(page) = observer.mesh.control(&service, Endpoint::DeadList.name(), &request).await else { continue };
+        let Ok(page) = observer.ask(&service, &request).await else { continue };
         let mut subscribers: BTreeMap<String, Handler> = BTreeMap::new();
-        for dead_letter in Vec::<DeadLetter>::deserialize(&page["letters"]).unwrap_or_default() {
+        for dead_letter in page.letters {
             let none = Handler { subscriber: dead_letter.subscriber.clone(), ..Handler::default() };
             let failures = subscribers.entry(dead_letter.subscriber).or_insert(none);
             failures.dead += u64::from(dead_letter.state == "dead");

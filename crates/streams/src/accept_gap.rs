@@ -3,9 +3,8 @@
 use std::fmt;
 use std::time::Duration;
 
-use ::control::endpoint::Endpoint;
+use ::control::Reply;
 use ::control::gap::{Acceptance, Gap};
-use ::control::status::StatusReply;
 use anyhow::bail;
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
@@ -16,7 +15,6 @@ use cli_base::output::{Format, say};
 use client::broker::Broker;
 use client::{STREAM, control};
 use serde::Serialize;
-use serde_json::json;
 
 use crate::retention;
 
@@ -62,9 +60,7 @@ impl AcceptGap {
         say(retention::retain(broker).await?);
         let gap = self.whole(broker).await?;
         let acceptance = Acceptance { gap, who: self.who, reason: self.because, at: clock::now() };
-        let request = json!(acceptance);
-        let recorded =
-            control::ask_for::<serde_json::Value>(broker, &self.service, Endpoint::GapAccept.name(), &request);
+        let recorded = control::ask_as::<Reply<Acceptance>>(broker, &self.service, &acceptance);
         recorded.await.map_err(|error| error.during(format!("cannot accept the gap of {}", self.service)))?;
         format.print(&Accepted { service: self.service, acceptance })?;
         Ok(Outcome::Yes)
@@ -84,12 +80,12 @@ impl AcceptGap {
     }
 
     async fn reported(&self, broker: &Broker) -> anyhow::Result<Option<Gap>> {
-        let replicas = control::ask_all::<StatusReply>(broker, &self.service, Endpoint::Status.name()).await;
+        let replicas = control::statuses(broker, &self.service).await;
         let replicas = replicas.map_err(|error| error.during(format!("cannot ask {}", self.service)))?;
         if replicas.is_empty() {
             return Err(Failure::unreachable(format!("no replica of {} answers: start it first", self.service)));
         }
-        Ok(replicas.iter().filter_map(|replica| replica.gap).max_by_key(|gap| gap.next_sequence))
+        Ok(replicas.iter().filter_map(|replica| replica.content.gap).max_by_key(|gap| gap.next_sequence))
     }
 }
 

@@ -2,14 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use ::control::endpoint::Endpoint;
-use ::control::operation::{ShowRequest, StartRequest};
+use ::control::operation::{Action, ShowRequest, Start, StartRequest};
+use ::control::{Request, View};
 use clap::Args;
 use cli_base::clock;
 use cli_base::outcome::Outcome;
 use cli_base::output::say;
-use serde::de::DeserializeOwned;
-use serde_json::{Value, json};
 use uuid::Uuid;
 
 use super::{Operation, Work};
@@ -45,22 +43,21 @@ impl Order {
     ///
     /// # Errors
     /// When no service returns a preview. With a single service, its own error.
-    pub async fn look<P: DeserializeOwned>(
+    pub async fn look<P: View>(
         &self,
         broker: &Broker,
-        endpoint: &str,
-        questions: BTreeMap<String, Value>,
+        requests: BTreeMap<String, impl Request<Reply = P::Of>>,
         missing: Missing,
     ) -> anyhow::Result<(Asked<P>, Work)> {
-        let is_alone = questions.len() == 1 && missing.is_nothing();
+        let is_alone = requests.len() == 1 && missing.is_nothing();
         let (mut asked, mut work) = (Asked::without(missing), Work::default());
-        for (service, question) in questions {
+        for (service, request) in requests {
             let preview = match self.earlier(broker, &service).await {
                 Ok(Some(earlier)) => {
                     work.add(Ok(earlier));
                     continue;
                 }
-                Ok(None) => control::ask_for(broker, &service, endpoint, &question).await,
+                Ok(None) => control::ask_as(broker, &service, &request).await,
                 Err(error) => Err(error),
             };
             match preview {
@@ -83,43 +80,39 @@ impl Order {
     /// When the service does not answer.
     async fn earlier(&self, broker: &Broker, service: &str) -> Result<Option<Operation>, RequestError> {
         let Some(operation_id) = self.operation_id else { return Ok(None) };
-        match control::ask_for(broker, service, Endpoint::OperationShow.name(), &json!(ShowRequest { operation_id }))
-            .await
-        {
+        match control::ask_as(broker, service, &ShowRequest { operation_id }).await {
             Ok(operation) => Ok(Some(operation)),
             Err(RequestError::Api { code: NOT_FOUND, .. }) => Ok(None),
             Err(error) => Err(error),
         }
     }
 
-    /// Starts the operation by calling the endpoint `endpoint`.
+    /// Starts the operation.
     ///
     /// The id is printed first, because the operation may be running even if the reply is lost.
     ///
     /// # Errors
     /// When the service does not reply, or refuses.
-    pub async fn begin(
-        &self,
-        broker: &Broker,
-        service: &str,
-        endpoint: &str,
-        details: Details<'_>,
-    ) -> anyhow::Result<Operation> {
+    pub async fn begin(&self, broker: &Broker, service: &str, details: Details<'_>) -> anyhow::Result<Operation> {
         let operation_id = self.operation_id.unwrap_or_else(clock::draw_id);
         say(format_args!("asking {service} for operation {operation_id}"));
-        let asked = control::ask_for(broker, service, endpoint, &self.request(operation_id, details)).await;
+        let asked = control::ask_as(broker, service, &self.request(operation_id, details)).await;
         asked.map_err(|error| error.during(format!("operation {operation_id} of {service}")))
     }
 
-    fn request(&self, operation_id: Uuid, details: Details<'_>) -> Value {
-        let Details { token, reason, rate_per_second } = details;
-        json!(StartRequest { token, operation_id, reason: reason.to_owned(), who: self.who.clone(), rate_per_second })
+    fn request(&self, operation_id: Uuid, details: Details<'_>) -> Start {
+        let Details { action, token, reason, rate_per_second } = details;
+        let request =
+            StartRequest { token, operation_id, reason: reason.to_owned(), who: self.who.clone(), rate_per_second };
+        Start { action, request }
     }
 }
 
 /// The parameters of an operation.
 #[derive(Debug, Clone, Copy)]
 pub struct Details<'a> {
+    /// The action that was previewed.
+    pub action: Action,
     /// Identifies the set that a preview selected.
     pub token: Uuid,
     /// The reason to record.

@@ -1,11 +1,10 @@
 //! One act on one flow, from its plan to its outcome.
 
 use control::act::{Act, Action, Applied, ApplyRequest, Preview};
-use control::endpoint::Endpoint;
 use control::holdup::{Holdups, HoldupsRequest};
 use jsonschema::Validator;
 use serde::Serialize;
-use serde_json::{Value, json};
+use serde_json::Value;
 use uuid::Uuid;
 
 use super::{Services, Target};
@@ -97,7 +96,7 @@ impl PlannedAct {
     ) -> Result<(), S::Error> {
         let earlier = std::mem::take(&mut self.earlier);
         let Some(request) = &mut self.request else { return Ok(()) };
-        let preview = match services.call(service, Endpoint::ActPreview.name(), &json!(request)).await {
+        let preview = match services.call(service, request).await {
             Ok(preview) => preview,
             Err(error) => {
                 let Some(why) = S::refusal(&error) else { return Err(error) };
@@ -124,11 +123,10 @@ impl PlannedAct {
 
     pub(super) async fn apply<S: Services>(&mut self, services: &S, service: &str, who: &str, because: &str) {
         let Some(act) = self.request.clone() else { return };
-        let request =
-            json!(ApplyRequest { act_id: self.act_id, who: who.to_owned(), because: because.to_owned(), act });
+        let request = ApplyRequest { act_id: self.act_id, who: who.to_owned(), because: because.to_owned(), act };
         // The act's id makes a second request safe, and another replica may take it.
         for _ in 0..2 {
-            let error = match services.call(service, Endpoint::ActApply.name(), &request).await {
+            let error = match services.call(service, &request).await {
                 Ok(reply) => return self.applied(reply),
                 Err(error) => error,
             };
@@ -166,7 +164,6 @@ fn violation(contract: &Validator, preview: &Preview) -> Option<String> {
 }
 
 async fn holdups<S: Services>(services: &S, service: String, request: HoldupsRequest) -> Option<Holdups> {
-    let request = json!(request);
-    let reply = services.call(&service, Endpoint::Explain.name(), &request);
+    let reply = services.call(&service, &request);
     tokio::time::timeout(S::limit(Outlooks::TIMEOUT), reply).await.ok()?.ok()
 }

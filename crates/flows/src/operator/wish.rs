@@ -4,10 +4,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use contracts::Roles;
-use control::act::{Action, Choices, Edit, ListRequest, Timer};
-use control::endpoint::Endpoint;
+use control::act::{Action, Edit, ListRequest, Timer};
 use jsonschema::Validator;
-use serde_json::json;
 use uuid::Uuid;
 
 use super::{PlannedAct, Services, Target};
@@ -120,8 +118,7 @@ impl Wish {
     pub async fn read_offer<S: Services>(&mut self, services: &S) -> Result<(), OfferError<S::Error>> {
         let Subject::Publish { event, .. } = &self.subject else { return Ok(()) };
         let service = self.service();
-        let request = json!(ListRequest { flow_id: Uuid::nil() });
-        let choices = services.call::<Choices>(service, Endpoint::ActList.name(), &request).await;
+        let choices = services.call(service, &ListRequest { flow_id: Uuid::nil() }).await;
         let offered = choices.map_err(OfferError::Unanswered)?.offered;
         let Some(offer) = offered.iter().find(|offer| offer.event == *event) else {
             let names = Vec::from_iter(offered.iter().map(|offer| display_name(&offer.event)));

@@ -3,8 +3,8 @@
 use std::sync::Mutex;
 
 use async_trait::async_trait;
+use control::Request;
 use control::act::{APPLIES_AT_ONCE, Timer};
-use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use super::*;
@@ -34,9 +34,11 @@ impl Shop {
 impl Services for Shop {
     type Error = u16;
 
-    async fn call<A: DeserializeOwned>(&self, service: &str, endpoint: &str, request: &Value) -> Result<A, u16> {
+    async fn call<R: Request>(&self, service: &str, request: &R) -> Result<R::Reply, u16> {
         assert_eq!(service, "shop");
-        let reply = match endpoint {
+        let endpoint = request.endpoint();
+        let request = json!(request);
+        let reply = match endpoint.name() {
             "act.list" => {
                 let fees = json!({ "items": { "minimum": 0 } });
                 let schema = json!({ "required": ["fees"], "properties": { "fees": fees } });

@@ -136,15 +136,6 @@ impl<'a> Survey<'a> {
         self.timelines.iter().map(|timeline| judge.waits(self.case(timeline, &joins))).collect()
     }
 
-    /// The evidence of each service, for a [`Diagnoser`].
-    pub fn into_evidence(mut self) -> BTreeMap<String, Evidence> {
-        for event in self.scheduled.values().flatten() {
-            let evidence = self.evidence.get_mut(service_of(&event.event));
-            evidence.into_iter().for_each(|evidence| event.explain(&mut evidence.deliveries));
-        }
-        self.evidence
-    }
-
     /// A service knows only the flow that an event's header names, so the links place its rows.
     fn sort_by_flow(&mut self, service: &str, request: &ExplainRequest, reply: ExplainReply) {
         self.blocked.extend(reply.blocked.into_iter().map(|blocked| BlockedDelivery::new(service, blocked)));

@@ -2,10 +2,11 @@
 
 mod schemas;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ::control::endpoint::Endpoint;
 use async_nats::jetstream;
 use async_trait::async_trait;
 use authoring::graph::check;
@@ -18,8 +19,7 @@ use client::declarations::{self, Declarations};
 use client::selection::Selection;
 use client::target::Target;
 use contracts::Roles;
-use contracts::catalogue::ServiceEntry;
-use flows::{Evidence, Heartbeat, Survey, Timeline};
+use flows::Survey;
 use observer::{Access, Config, ControlError, MeshClient, Schemas, Server};
 use project::Project;
 use project::permissions::OBSERVER;
@@ -111,22 +111,12 @@ impl MeshClient for Client {
         evidence::ask_all(&self.broker, survey, timeout).await;
     }
 
-    async fn evidence(
-        &self,
-        timelines: &[Timeline],
-        services: &[ServiceEntry],
-        heartbeats: &BTreeMap<String, Vec<Heartbeat>>,
-        timeout: Duration,
-    ) -> BTreeMap<String, Evidence> {
-        evidence::gather(&self.broker, timelines, services, heartbeats, timeout).await
-    }
-
     async fn is_down(&self, service: &str) -> bool {
         presence::of(&self.broker, service).await != Presence::Running
     }
 
-    async fn control(&self, service: &str, endpoint: &str, request: &Value) -> Result<Value, ControlError> {
-        control::ask_for(&self.broker, service, endpoint, request).await.map_err(|error| match error {
+    async fn control(&self, service: &str, endpoint: Endpoint, request: &Value) -> Result<Value, ControlError> {
+        control::ask_at(&self.broker, &endpoint.subject(service), request).await.map_err(|error| match error {
             RequestError::Api { code, description } => ControlError::Refused { code, description },
             other => ControlError::NoAnswer(other.to_string()),
         })

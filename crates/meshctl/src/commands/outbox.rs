@@ -5,7 +5,8 @@ mod why;
 
 use std::fmt;
 
-use ::control::endpoint::Endpoint;
+use ::control::View;
+use ::control::outbox::OutboxRequest;
 use clap::{Args, Subcommand};
 use cli_base::outcome::Outcome;
 use cli_base::output::seconds;
@@ -15,7 +16,7 @@ use client::services;
 use client::target::Target;
 use project::permissions::OPERATOR;
 use serde::{Deserialize, Serialize};
-use serde_json::{Map, Value, json};
+use serde_json::{Map, Value};
 
 /// The subcommands of `outbox`.
 #[derive(Debug, Clone, Subcommand)]
@@ -108,12 +109,15 @@ pub(crate) async fn run(subcommand: Verb, target: &Target, format: Format) -> an
 
 impl Status {
     async fn run(self, broker: &Broker, format: Format) -> anyhow::Result<Outcome> {
-        let asked =
-            services::ask::<Outbox>(broker, self.service.as_deref(), Endpoint::Outbox.name(), &json!({})).await?;
+        let asked = services::ask::<Outbox>(broker, self.service.as_deref(), &OutboxRequest {}).await?;
         let outboxes = Outboxes(asked.answered.into_values().collect());
         format.print(&outboxes)?;
         asked.missing.ended(Outcome::from_answer(outboxes.0.iter().all(|outbox| outbox.failed == 0)))
     }
+}
+
+impl View for Outbox {
+    type Of = ::control::outbox::Outbox;
 }
 
 impl Outbox {
@@ -160,6 +164,8 @@ impl fmt::Display for Outbox {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     #[test]

@@ -2,6 +2,7 @@
 
 use std::ops::Deref;
 
+use control::View;
 use serde::de::{DeserializeOwned, Error as _};
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value;
@@ -21,6 +22,10 @@ impl<T> Deref for Received<T> {
     fn deref(&self) -> &T {
         &self.parsed
     }
+}
+
+impl<T: View> View for Received<T> {
+    type Of = T::Of;
 }
 
 impl<'de, T: DeserializeOwned> Deserialize<'de> for Received<T> {

@@ -3,8 +3,8 @@
 use std::fmt;
 use std::time::Duration;
 
-use ::control::endpoint::Endpoint;
-use ::control::outbox::ReconcileRequest;
+use ::control::View;
+use ::control::outbox::{ReconcileRequest, Reconciliation};
 use clap::Args;
 use cli_base::outcome::{Failure, Outcome, first_of};
 use cli_base::output::{Escaped, Format, say, seconds};
@@ -13,7 +13,7 @@ use client::target::Target;
 use client::{control, services};
 use project::permissions::OPERATOR;
 use serde::{Deserialize, Serialize};
-use serde_json::{Map, Value, json};
+use serde_json::{Map, Value};
 use tokio::time::{Instant, sleep};
 
 /// The polling interval for a running comparison.
@@ -87,10 +87,8 @@ impl Reconcile {
     pub(crate) async fn run(self, target: &Target, format: Format) -> anyhow::Result<Outcome> {
         let broker = Broker::connect(target, OPERATOR).await?;
         // Start the comparison in all services first, then wait for each in turn.
-        let question = json!(ReconcileRequest { run: !self.last });
-        let asked =
-            services::ask::<Comparison>(&broker, self.service.as_deref(), Endpoint::Reconcile.name(), &question)
-                .await?;
+        let request = ReconcileRequest { run: !self.last };
+        let asked = services::ask::<Comparison>(&broker, self.service.as_deref(), &request).await?;
         let mut comparisons = Comparisons(asked.answered.into_values().collect());
         let mut failures = Vec::new();
         if !self.last {
@@ -113,13 +111,7 @@ async fn follow(broker: &Broker, comparison: &mut Comparison) -> anyhow::Result<
             return Err(Failure::unreachable(text));
         }
         sleep(POLL_INTERVAL).await;
-        let asked = control::ask_for(
-            broker,
-            &comparison.service,
-            Endpoint::Reconcile.name(),
-            &json!(ReconcileRequest { run: false }),
-        )
-        .await;
+        let asked = control::ask_as(broker, &comparison.service, &ReconcileRequest { run: false }).await;
         let now: Comparison =
             asked.map_err(|error| error.during(format!("cannot follow the comparison of {}", comparison.service)))?;
         if (now.checked, &now.state) != (comparison.checked, &comparison.state) {
@@ -129,6 +121,10 @@ async fn follow(broker: &Broker, comparison: &mut Comparison) -> anyhow::Result<
         *comparison = now;
     }
     Ok(())
+}
+
+impl View for Comparison {
+    type Of = Reconciliation;
 }
 
 impl Comparison {
@@ -169,6 +165,8 @@ impl fmt::Display for Comparison {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     fn comparison(changes: &Value) -> Comparison {

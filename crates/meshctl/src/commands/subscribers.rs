@@ -6,8 +6,7 @@ mod rebuild;
 mod retire;
 
 use ::control::Reply;
-use ::control::endpoint::Endpoint;
-use ::control::subscriber::{PauseRequest, Subscriber};
+use ::control::subscriber::{Change, Subscriber};
 use clap::Subcommand;
 use cli_base::outcome::Outcome;
 use cli_base::output::Format;
@@ -57,16 +56,14 @@ pub(crate) enum Verb {
 impl Verb {
     pub(crate) async fn run(self, target: &Target, format: Format) -> anyhow::Result<Outcome> {
         let broker = Broker::connect(target, OPERATOR).await?;
-        let (named, endpoint, reason) = match self {
+        let changed: Received<Reply<Subscriber>> = match self {
             Self::List { service } => return list::run(&broker, service.as_deref(), format).await,
             Self::Rebuild(rebuild) => return rebuild.run(&broker, format).await,
             Self::Retire(retire) => return retire.run(&broker, format).await,
-            Self::Pause { named, because } => (named, Endpoint::SubscriberPause, because),
-            Self::Resume(named) => (named, Endpoint::SubscriberResume, String::new()),
+            Self::Pause { named, because } => named.ask(&broker, &Change::Pause(named.pause_request(because))).await?,
+            Self::Resume(named) => named.ask(&broker, &Change::Resume(named.pause_request(String::new()))).await?,
         };
-        let request =
-            PauseRequest { subscriber: named.subscriber.clone(), who: named.who.clone(), reason, revision: None };
-        format.print(&named.ask::<Received<Reply<Subscriber>>>(&broker, endpoint, request).await?)?;
+        format.print(&changed)?;
         Ok(Outcome::Yes)
     }
 }

@@ -5,10 +5,9 @@ mod selection;
 mod wish;
 
 use async_trait::async_trait;
+use control::Request;
 use flows::operator::{Batch, OfferError, Services, Target};
 use futures_util::{StreamExt, TryStreamExt, stream};
-use serde::de::DeserializeOwned;
-use serde_json::Value;
 use uuid::Uuid;
 
 use crate::access::Caller;
@@ -90,8 +89,8 @@ struct Control<'a>(&'a Observer);
 impl Services for Control<'_> {
     type Error = Error;
 
-    async fn call<A: DeserializeOwned>(&self, service: &str, endpoint: &str, request: &Value) -> Result<A, Error> {
-        self.0.ask(service, endpoint, request).await
+    async fn call<R: Request>(&self, service: &str, request: &R) -> Result<R::Reply, Error> {
+        self.0.ask(service, request).await
     }
 
     fn refusal(error: &Error) -> Option<String> {

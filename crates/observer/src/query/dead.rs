@@ -6,22 +6,20 @@ use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use control::dead::LIMIT_MAX;
+use control::View;
+use control::dead::{self, Filter, LIMIT_MAX, ListRequest, ShowRequest, StateFilter};
 use control::history::Subject;
 use control::subscriber::{PAUSED, Pause};
 use futures_util::future::join_all;
 use serde::Deserialize;
-use serde::de::DeserializeOwned;
-use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use tokio::time::timeout;
 use uuid::Uuid;
 
-use super::filter::{DeadFilter, service_name};
+use super::filter::DeadFilter;
 use super::history::masked_act;
 use super::mask::Mask;
 use crate::access::Caller;
-use crate::client::ControlError;
 use crate::error::Error;
 use crate::state::Observer;
 use crate::view::{Attempt, DeadGroup, DeadLetter, DeadLetterDetail, DeadLetters, MoreDead, Unavailable};
@@ -37,6 +35,10 @@ pub(super) struct Page {
     pub(super) next_cursor: Option<i64>,
 }
 
+impl View for Page {
+    type Of = dead::Page;
+}
+
 /// The reply to `dead.show`.
 #[derive(Deserialize)]
 struct Shown {
@@ -48,6 +50,10 @@ struct Shown {
     payload_base64: String,
     behind_count: u64,
     can_be_redriven: bool,
+}
+
+impl View for Shown {
+    type Of = dead::Details;
 }
 
 #[derive(Deserialize)]
@@ -111,10 +117,10 @@ impl Observer {
     ) -> Result<Page, Error> {
         let mut all = Page { letters: Vec::new(), next_cursor: None };
         for flow in flows {
-            let state = (filter.discarded == Some(true)).then_some("discarded");
-            let wanted = json!({ "subscriber": filter.subscriber, "flow": flow, "state": state });
-            let request = json!({ "filter": wanted, "limit": LIMIT_MAX, "cursor": filter.cursor });
-            let page: Page = self.ask(service, "dead.list", &request).await?;
+            let state = (filter.discarded == Some(true)).then_some(StateFilter::Discarded);
+            let wanted = Filter { subscriber: filter.subscriber.clone(), flow: *flow, state, ..Filter::default() };
+            let request = ListRequest { filter: wanted, limit: Some(LIMIT_MAX), cursor: filter.cursor };
+            let page: Page = self.ask_as(service, &request).await?;
             all.letters.extend(page.letters);
             all.next_cursor = all.next_cursor.max(page.next_cursor);
         }
@@ -147,7 +153,7 @@ impl Observer {
         service: &str,
         id: i64,
     ) -> Result<(DeadLetterDetail, Option<String>), Error> {
-        let shown = self.ask::<Shown>(service, "dead.show", &json!({ "id": id })).await;
+        let shown = self.ask_as::<Shown>(service, &ShowRequest { id }).await;
         if let Err(error @ Error::Unavailable(_)) = shown {
             return Err(error);
         }
@@ -179,30 +185,6 @@ impl Observer {
             acts: acts.into_iter().map(|act| masked_act(act, &mask)).collect(),
         };
         Ok((detail, stack))
-    }
-
-    pub(super) fn require_nats(&self) -> Result<(), Error> {
-        self.is_connected().then_some(()).ok_or_else(|| Error::Unavailable("NATS is down".to_owned()))
-    }
-
-    pub(super) async fn ask<A: DeserializeOwned>(
-        &self,
-        service: &str,
-        endpoint: &str,
-        request: &Value,
-    ) -> Result<A, Error> {
-        let service = service_name(service)?;
-        self.require_nats()?;
-        let reply = self.mesh.control(service, endpoint, request).await.map_err(|error| match error {
-            ControlError::Refused { code: 404, description } => Error::NotFound(description),
-            ControlError::Refused { code: 400..500, description } => {
-                Error::Refused(format!("{service}: {description}"))
-            }
-            ControlError::Refused { description, .. } => Error::Unavailable(format!("{service}: {description}")),
-            ControlError::NoAnswer(why) => Error::Unavailable(format!("{service} does not answer: {why}")),
-        })?;
-        serde_json::from_value(reply)
-            .map_err(|error| Error::Unavailable(format!("the reply of {service} cannot be read: {error}")))
     }
 }
 

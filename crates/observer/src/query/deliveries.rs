@@ -3,13 +3,11 @@
 use std::time::Duration;
 
 use contracts::catalogue::ServiceEntry;
-use control::dead::Page;
-use control::endpoint::Endpoint;
-use control::explain::{ExplainReply, Redrive};
+use control::dead::{Filter, ListRequest, StateFilter};
+use control::explain::{ExplainReply, ExplainRequest, Redrive};
 use control::history::Subject;
 use flows::{BlockedDelivery, Delivered, TimelineEvent};
 use futures_util::future::{join_all, try_join_all};
-use serde_json::json;
 use uuid::Uuid;
 
 use super::history::{masked_act, of_discarded, of_redrive};
@@ -94,8 +92,8 @@ impl Observer {
         }
         let mut replies = Vec::new();
         for some in events.chunks(ASKED_MAX) {
-            let request = json!({ "events": some });
-            let reply = self.ask(service, Endpoint::Explain.name(), &request);
+            let request = ExplainRequest { events: some.to_vec(), keys: Vec::new() };
+            let reply = self.ask(service, &request);
             replies.push(tokio::time::timeout(timeout, reply).await.ok()?.ok()?);
         }
         Some(replies)
@@ -119,8 +117,13 @@ impl Observer {
     }
 
     async fn discard_of(&self, service: &str, delivery: &Delivered) -> Result<Option<LetterAct>, Error> {
-        let filter = json!({ "state": "discarded", "event_id": delivery.event_id, "subscriber": delivery.subscriber });
-        let mut page: Page = self.ask(service, Endpoint::DeadList.name(), &json!({ "filter": filter })).await?;
+        let filter = Filter {
+            state: Some(StateFilter::Discarded),
+            event_id: Some(delivery.event_id),
+            subscriber: Some(delivery.subscriber.clone()),
+            ..Filter::default()
+        };
+        let mut page = self.ask(service, &ListRequest { filter, ..ListRequest::default() }).await?;
         Ok(page.letters.pop().and_then(|letter| of_discarded(service, letter)))
     }
 }

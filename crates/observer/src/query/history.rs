@@ -3,10 +3,8 @@
 use std::time::Duration;
 
 use control::dead::Summary;
-use control::endpoint::Endpoint;
 use control::explain::Redrive;
 use control::history::{Entry, History, HistoryRequest, Subject};
-use serde_json::json;
 use tokio::time::timeout;
 use uuid::Uuid;
 
@@ -23,8 +21,7 @@ const READ_TIMEOUT: Duration = Duration::from_secs(1);
 impl Observer {
     /// The latest operation first. `None` from a service of 0.5.0, which refuses the request.
     pub(super) async fn history(&self, service: &str, subject: Subject) -> Result<Option<Vec<LetterAct>>, Error> {
-        let request = json!(HistoryRequest { history_of: subject });
-        match self.ask(service, Endpoint::OperationShow.name(), &request).await {
+        match self.ask(service, &HistoryRequest { history_of: subject }).await {
             Ok(History { entries }) => Ok(Some(entries.into_iter().map(|entry| of_entry(service, entry)).collect())),
             Err(Error::Refused(_)) => Ok(None),
             Err(error) => Err(error),

@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
-use control::dead::LIMIT_MAX;
+use control::View;
+use control::dead::{self, Filter, LIMIT_MAX, ListRequest};
 use control::history::Subject;
-use serde_json::json;
+use control::operation::{self, ShowRequest, Start, StartRequest};
 use tokio::time::Instant;
 use uuid::Uuid;
 
@@ -23,6 +24,23 @@ const SELECTED_MAX: usize = 10_000;
 const SEARCH_WITHIN: Duration = Duration::from_secs(30);
 const MEMBERS_SHOWN: usize = 20;
 
+impl View for Preview {
+    type Of = dead::Preview;
+}
+
+impl View for Operation {
+    type Of = operation::Progress;
+}
+
+impl From<Action> for operation::Action {
+    fn from(action: Action) -> Self {
+        match action {
+            Action::Redrive => Self::Redrive,
+            Action::Discard => Self::Discard,
+        }
+    }
+}
+
 impl Observer {
     /// Asks a service what an action would do.
     ///
@@ -35,13 +53,15 @@ impl Observer {
             (None, false) => (request.ids.clone(), false),
             _ => return Err(Error::invalid("ids", "name at least one dead letter, or else a `group`")),
         };
-        let question = json!({ "action": request.action, "filter": { "ids": ids } });
-        let mut preview: Preview = self.ask(&request.service, "dead.preview", &question).await?;
+        let selected = ids.len() as u64;
+        let filter = Filter { ids: Some(ids), ..Filter::default() };
+        let question = dead::PreviewRequest { action: request.action.into(), filter };
+        let mut preview: Preview = self.ask_as(&request.service, &question).await?;
         if preview.more {
             // The service counts the ids beyond its limit as settled.
             preview.already_settled = 0;
         }
-        Ok(Preview { selected: ids.len() as u64, more: preview.more || has_more, ..preview })
+        Ok(Preview { selected, more: preview.more || has_more, ..preview })
     }
 
     /// The dead letters of a group, newest first, and whether it may have more. A service cannot select by error.
@@ -50,11 +70,15 @@ impl Observer {
         let deadline = Instant::now() + SEARCH_WITHIN;
         let mut ids = Vec::new();
         for header_flow in header_flows {
-            let filter = json!({ "subscriber": group.subscriber, "reason": group.reason, "flow": header_flow });
-            let mut cursor = None;
+            let filter = Filter {
+                subscriber: Some(group.subscriber.clone()),
+                reason: Some(group.reason.clone()),
+                flow: header_flow,
+                ..Filter::default()
+            };
+            let mut request = ListRequest { filter, limit: Some(LIMIT_MAX), cursor: None };
             loop {
-                let request = json!({ "filter": filter, "limit": LIMIT_MAX, "cursor": cursor });
-                let Page { mut letters, next_cursor } = self.ask(service, "dead.list", &request).await?;
+                let Page { mut letters, next_cursor } = self.ask_as(service, &request).await?;
                 letters.retain(|letter| digest(&letter.error) == group.digest);
                 if flow.is_some() {
                     self.place(&mut letters).await;
@@ -65,8 +89,8 @@ impl Observer {
                     ids.truncate(SELECTED_MAX);
                     return Ok((ids, true));
                 }
-                cursor = next_cursor;
-                if cursor.is_none() {
+                request.cursor = next_cursor;
+                if next_cursor.is_none() {
                     break;
                 }
             }
@@ -82,14 +106,18 @@ impl Observer {
         caller.require_operator()?;
         let ActionRequest { service, token, .. } = request;
         let reason = reason::required(&request.reason)?;
-        let endpoint = match action {
-            Action::Redrive => "dead.redrive",
-            Action::Discard => "dead.discard",
-        };
+        let action = operation::Action::from(action);
+        let endpoint = action.endpoint().name();
         // The id follows from the token, so a form that is sent twice starts one operation.
         let operation_id = envelope::ids::derive_named(*token, "observer", endpoint);
-        let order = json!({ "token": token, "operation_id": operation_id, "reason": reason, "who": caller.name });
-        let operation: Operation = self.ask(service, endpoint, &order).await?;
+        let order = StartRequest {
+            token: *token,
+            operation_id,
+            reason: reason.to_owned(),
+            who: caller.name.clone(),
+            rate_per_second: None,
+        };
+        let operation: Operation = self.ask_as(service, &Start { action, request: order }).await?;
         tracing::info!(service, endpoint, %operation_id, who = caller.name, "started an operation");
         Ok(operation)
     }
@@ -100,7 +128,7 @@ impl Observer {
     /// When the caller is not an operator, there is no such operation, or the service does not answer.
     pub async fn operation(&self, caller: &Caller, service: &str, id: Uuid) -> Result<Operation, Error> {
         caller.require_operator()?;
-        let operation: Operation = self.ask(service, "operation.show", &json!({ "operation_id": id })).await?;
+        let operation: Operation = self.ask_as(service, &ShowRequest { operation_id: id }).await?;
         let mut acts = self.history(service, Subject::Operation(id)).await?.unwrap_or_default();
         acts.truncate(MEMBERS_SHOWN);
         let rows = self.events_of(&acts).await;

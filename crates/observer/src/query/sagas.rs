@@ -5,8 +5,6 @@ use std::time::Duration;
 use control::saga::{SagaState, SagaStates};
 use flows::TimelineEvent;
 use futures_util::future::join_all;
-use serde::Deserialize;
-use serde_json::json;
 
 use super::mask::Mask;
 use crate::state::{Model, Observer};
@@ -21,9 +19,9 @@ impl Observer {
         timeout: Duration,
     ) -> Vec<(String, SagaState)> {
         let answers = self.answering(model).map(async |entry| {
-            let request = json!(flows::saga_question(events, entry)?);
-            let answer = tokio::time::timeout(timeout, self.mesh.control(&entry.service, "explain", &request));
-            let SagaStates { sagas } = SagaStates::deserialize(&answer.await.ok()?.ok()?).ok()?;
+            let request = flows::saga_question(events, entry)?;
+            let answer = tokio::time::timeout(timeout, self.ask(&entry.service, &request));
+            let SagaStates { sagas } = answer.await.ok()?.ok()?;
             Some(sagas.into_iter().map(|state| (entry.service.clone(), state)).collect::<Vec<_>>())
         });
         join_all(answers.collect::<Vec<_>>()).await.into_iter().flatten().flatten().collect()

@@ -3,9 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use control::endpoint::Endpoint;
-use control::subscriber::{self, Pause, Resume, Subscriber, Subscribers};
-use serde_json::json;
+use control::subscriber::{self, Change, ListRequest, Pause, Resume, Subscriber};
 use tokio::time::timeout;
 
 use super::reason;
@@ -36,8 +34,7 @@ impl Observer {
     }
 
     async fn subscribers(&self, service: &str) -> Result<Vec<Subscriber>, Error> {
-        let Subscribers { subscribers, .. } = self.ask(service, Endpoint::SubscriberList.name(), &json!({})).await?;
-        Ok(subscribers)
+        Ok(self.ask(service, &ListRequest {}).await?.subscribers)
     }
 
     /// Pauses or resumes a subscriber.
@@ -91,11 +88,11 @@ impl Observer {
         paused: bool,
         order: subscriber::PauseRequest,
     ) -> Result<Subscriber, Error> {
-        let endpoint = if paused { Endpoint::SubscriberPause } else { Endpoint::SubscriberResume };
-        match self.ask(service, endpoint.name(), &json!(order)).await {
+        let change = if paused { Change::Pause } else { Change::Resume };
+        match self.ask(service, &change(order.clone())).await {
             // A service of 0.5.0 cannot compare revisions itself, which leaves the comparison that was made a moment ago.
             Err(Error::Refused(why)) if why.contains("unknown field `revision`") => {
-                self.ask(service, endpoint.name(), &json!(subscriber::PauseRequest { revision: None, ..order })).await
+                self.ask(service, &change(subscriber::PauseRequest { revision: None, ..order })).await
             }
             sent => sent,
         }

@@ -3,17 +3,21 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use control::Reply;
-use control::act::Choices;
+use control::act::{self, Choices};
 use control::dead::{self, Details, LIMIT_MAX, ListRequest, Page, Preview, PreviewRequest};
 use control::endpoint::Endpoint;
 use control::explain::{ASKED_MAX, ExplainReply, ExplainRequest};
+use control::gap::Acceptance;
 use control::history::{History, HistoryRequest};
 use control::holdup::HoldupsRequest;
-use control::operation::{self, Action, Operations, StopRequest};
+use control::operation::{self, Action, Operations, Start, StopRequest};
+use control::outbox::{OutboxRequest, ProbeRequest, ReconcileRequest, RetryFilter, WhyRequest};
+use control::rebuild as rebuilds;
 use control::rehearsal::RehearseRequest;
 use control::saga::SagasRequest;
-use control::status::{CheckReport, StatusReply};
+use control::status::{CheckReport, StatusReply, StatusRequest};
+use control::subscriber::{self, Change};
+use control::{Reply, Request};
 use replay::protocol::{CaptureRequest, FLOWS_MAX};
 use serde::Serialize;
 
@@ -48,62 +52,81 @@ pub(crate) struct Control<S: DeadLetterStore> {
 
 impl<S: DeadLetterStore> Control<S> {
     pub(super) async fn answer(&self, endpoint: Endpoint, body: &[u8]) -> Result<Bytes, Refused> {
-        let mesh = || self.mesh.as_ref().ok_or_else(|| Refused::NotFound("this service has no outbox".to_owned()));
         let store = &*self.store;
         let no_tables = || Refused::Bad("a service without a database has no tables to rebuild".to_owned());
         let rebuilder = || self.rebuilder.as_deref().ok_or_else(no_tables);
+        let now = || self.context.clock.now();
         match endpoint {
-            Endpoint::Status => self.reply(self.status()),
-            Endpoint::Explain => match (read(body), read::<HoldupsRequest>(body)) {
-                (Ok(SagasRequest { sagas_of }), _) => {
-                    self.reply(sagas::states(mesh()?.pool(), &self.replayer.state.sagas, sagas_of).await?)
-                }
-                (_, Ok(request)) => self.reply(holdups::find(store, request).await?),
-                _ => self.reply(self.explain(read(body)?).await?),
-            },
-            Endpoint::Outbox => self.reply(report::look(mesh()?.pool()).await?),
-            Endpoint::Reconcile => self.reply(outbox::reconcile(mesh()?.pool(), read(body)?).await?),
-            Endpoint::RouteProbe => self.reply(outbox::probe(mesh()?).await?),
-            Endpoint::OutboxWhy => self.reply(outbox::why(mesh()?.pool(), read(body)?).await?),
-            Endpoint::OutboxPreview => self.reply(outbox::preview(mesh()?.pool(), read(body)?).await?),
-            Endpoint::OutboxRetry => self.reply(outbox::retry(mesh()?, read(body)?).await?),
-            Endpoint::DeadList => self.reply(self.list(read(body)?).await?),
-            Endpoint::DeadShow => self.reply(self.show(read(body)?).await?),
-            Endpoint::DeadPreview => self.reply(self.preview(read(body)?).await?),
-            Endpoint::DeadRedrive => self.reply(store.redrive(&read(body)?).await?),
-            Endpoint::DeadDiscard => self.reply(store.discard(&read(body)?).await?),
-            Endpoint::OperationList => {
-                let operations = store.operations().await.map_err(|error| Refused::failed(&error))?;
-                self.reply(Operations { operations })
+            Endpoint::Status => self.reply::<StatusRequest>(self.status()),
+            Endpoint::Explain => self.answer_explain(body).await,
+            Endpoint::Outbox => self.reply::<OutboxRequest>(report::look(self.mesh()?.pool()).await?),
+            Endpoint::Reconcile => {
+                self.reply::<ReconcileRequest>(outbox::reconcile(self.mesh()?.pool(), read(body)?).await?)
             }
+            Endpoint::RouteProbe => self.reply::<ProbeRequest>(outbox::probe(self.mesh()?).await?),
+            Endpoint::OutboxWhy => self.reply::<WhyRequest>(outbox::why(self.mesh()?.pool(), read(body)?).await?),
+            Endpoint::OutboxPreview => {
+                self.reply::<RetryFilter>(outbox::preview(self.mesh()?.pool(), read(body)?).await?)
+            }
+            Endpoint::OutboxRetry => self.reply::<Start>(outbox::retry(self.mesh()?, read(body)?).await?),
+            Endpoint::DeadList => self.reply::<ListRequest>(self.list(read(body)?).await?),
+            Endpoint::DeadShow => self.reply::<dead::ShowRequest>(self.show(read(body)?).await?),
+            Endpoint::DeadPreview => self.reply::<PreviewRequest>(self.preview(read(body)?).await?),
+            Endpoint::DeadRedrive => self.reply::<Start>(store.redrive(&read(body)?).await?),
+            Endpoint::DeadDiscard => self.reply::<Start>(store.discard(&read(body)?).await?),
+            Endpoint::DeadRehearse => {
+                self.reply::<RehearseRequest>(store.rehearse(&read::<RehearseRequest>(body)?.filter).await?)
+            }
+            Endpoint::OperationList => self.list_operations().await,
             Endpoint::OperationShow => self.show_operation(body).await,
             Endpoint::OperationStop => {
                 let StopRequest { operation_id, who } = read(body)?;
-                self.reply(store.stop(operation_id, &who).await?)
+                self.reply::<StopRequest>(store.stop(operation_id, &who).await?)
             }
             Endpoint::Capture => self.capture(read(body)?).await,
             Endpoint::Replay if self.replayer.in_sandbox => encode(&self.replayer.step_and_publish(read(body)?).await),
             Endpoint::Replay => Err(Refused::NotFound("this process is not in a sandbox".to_owned())),
-            Endpoint::SubscriberList => self.reply(subscribers::list(store, self.mesh.as_ref().map(Mesh::pool)).await?),
-            Endpoint::SubscriberPause => {
-                self.reply(subscribers::pause(store, read(body)?, self.context.clock.now()).await?)
+            Endpoint::SubscriberList => {
+                let listed = subscribers::list(store, self.mesh.as_ref().map(Mesh::pool)).await?;
+                self.reply::<subscriber::ListRequest>(listed)
             }
-            Endpoint::SubscriberResume => {
-                self.reply(subscribers::resume(store, read(body)?, self.context.clock.now()).await?)
+            Endpoint::SubscriberPause => self.reply::<Change>(subscribers::pause(store, read(body)?, now()).await?),
+            Endpoint::SubscriberResume => self.reply::<Change>(subscribers::resume(store, read(body)?, now()).await?),
+            Endpoint::RebuildPreview => {
+                self.reply::<rebuilds::PreviewRequest>(rebuild::preview(rebuilder()?, read(body)?).await?)
             }
-            Endpoint::RebuildPreview => self.reply(rebuild::preview(rebuilder()?, read(body)?).await?),
-            Endpoint::RebuildStart => self.reply(rebuild::start(rebuilder()?, read(body)?).await?),
-            Endpoint::RebuildShow => self.reply(rebuild::show(rebuilder()?, read(body)?).await?),
-            Endpoint::DeadRehearse => self.reply(store.rehearse(&read::<RehearseRequest>(body)?.filter).await?),
+            Endpoint::RebuildStart => {
+                self.reply::<rebuilds::StartRequest>(rebuild::start(rebuilder()?, read(body)?).await?)
+            }
+            Endpoint::RebuildShow => {
+                self.reply::<rebuilds::ShowRequest>(rebuild::show(rebuilder()?, read(body)?).await?)
+            }
             Endpoint::GapAccept => {
-                self.reply(gaps::accept(store.records(), self.lifecycle.readiness(), read(body)?).await?)
+                let accepted = gaps::accept(store.records(), self.lifecycle.readiness(), read(body)?).await?;
+                self.reply::<Acceptance>(accepted)
             }
-            Endpoint::ActList if self.mesh.is_none() => self.reply(Choices::default()),
-            Endpoint::ActList => self.reply(self.acts()?.list(read(body)?).await?),
-            Endpoint::ActPreview => self.reply(self.acts()?.preview(read(body)?).await?),
-            Endpoint::ActApply => self.reply(self.acts()?.apply(read(body)?).await?),
-            _ => Err(Refused::NotFound(format!("this service has no endpoint {}", endpoint.name()))),
+            Endpoint::ActList if self.mesh.is_none() => self.reply::<act::ListRequest>(Choices::default()),
+            Endpoint::ActList => self.reply::<act::ListRequest>(self.acts()?.list(read(body)?).await?),
+            Endpoint::ActPreview => self.reply::<act::Act>(self.acts()?.preview(read(body)?).await?),
+            Endpoint::ActApply => self.reply::<act::ApplyRequest>(self.acts()?.apply(read(body)?).await?),
         }
+    }
+
+    /// The endpoint `explain` takes three kinds of request.
+    async fn answer_explain(&self, body: &[u8]) -> Result<Bytes, Refused> {
+        if let Ok(SagasRequest { sagas_of }) = read(body) {
+            return self.reply::<SagasRequest>(
+                sagas::states(self.mesh()?.pool(), &self.replayer.state.sagas, sagas_of).await?,
+            );
+        }
+        if let Ok(request) = read(body) {
+            return self.reply::<HoldupsRequest>(holdups::find(&*self.store, request).await?);
+        }
+        self.reply::<ExplainRequest>(self.explain(read(body)?).await?)
+    }
+
+    fn mesh(&self) -> Result<&Mesh, Refused> {
+        self.mesh.as_ref().ok_or_else(|| Refused::NotFound("this service has no outbox".to_owned()))
     }
 
     fn acts(&self) -> Result<Acts<'_>, Refused> {
@@ -112,7 +135,7 @@ impl<S: DeadLetterStore> Control<S> {
         Ok(Acts { mesh, rules: &self.act_rules, sagas: &self.replayer.state.sagas })
     }
 
-    fn reply(&self, content: impl Serialize) -> Result<Bytes, Refused> {
+    fn reply<R: Request>(&self, content: R::Reply) -> Result<Bytes, Refused> {
         let ServiceContext { name, build, instance, .. } = *self.context;
         encode(&Reply { service: name.to_owned(), build: build.to_owned(), instance, content })
     }
@@ -189,13 +212,18 @@ impl<S: DeadLetterStore> Control<S> {
         found.ok_or_else(|| Refused::NotFound(format!("there is no dead letter {id}: it may be settled by now")))
     }
 
+    async fn list_operations(&self) -> Result<Bytes, Refused> {
+        let operations = self.store.operations().await.map_err(|error| Refused::failed(&error))?;
+        self.reply::<operation::ListRequest>(Operations { operations })
+    }
+
     async fn show_operation(&self, body: &[u8]) -> Result<Bytes, Refused> {
         let Ok(HistoryRequest { history_of }) = read(body) else {
             let operation::ShowRequest { operation_id } = read(body)?;
-            return self.reply(self.store.progress(operation_id).await?);
+            return self.reply::<operation::ShowRequest>(self.store.progress(operation_id).await?);
         };
         let entries = self.store.history(&history_of).await.map_err(|error| Refused::failed(&error))?;
-        self.reply(History { entries })
+        self.reply::<HistoryRequest>(History { entries })
     }
 
     async fn preview(&self, PreviewRequest { action, filter }: PreviewRequest) -> Result<Preview, Refused> {

@@ -1,6 +1,6 @@
 //! Previews, starts and shows rebuilds.
 
-use control::rebuild::{Preview, Rebuild, ShowRequest, StartRequest};
+use control::rebuild::{Preview, PreviewRequest, Rebuild, ShowRequest, StartRequest};
 use envelope::Timestamp;
 
 use super::request::Refused;
@@ -17,7 +17,7 @@ fn model(rebuilder: &Rebuilder, name: &str) -> Result<ReadModel, Refused> {
     Ok(ReadModel::of(registry, named(registry, name).or_else(of_model)?))
 }
 
-pub(super) async fn preview(rebuilder: &Rebuilder, request: ShowRequest) -> Result<Preview, Refused> {
+pub(super) async fn preview(rebuilder: &Rebuilder, request: PreviewRequest) -> Result<Preview, Refused> {
     let model = model(rebuilder, &request.subscriber)?;
     if let Some(why) = model.refusal() {
         return Err(Refused::Bad(format!("{} cannot be rebuilt: {why}", model.name)));
@@ -44,7 +44,7 @@ pub(super) async fn preview(rebuilder: &Rebuilder, request: ShowRequest) -> Resu
 
 pub(super) async fn start(rebuilder: &Rebuilder, request: StartRequest) -> Result<Rebuild, Refused> {
     require_record(&request.who, &request.reason)?;
-    let of = ShowRequest { subscriber: request.subscriber.clone() };
+    let of = PreviewRequest { subscriber: request.subscriber.clone() };
     let Preview { lost, latest, gaps, .. } = preview(rebuilder, of.clone()).await?;
     if lost > 0 && !request.partial {
         return Err(Refused::Conflict(format!(

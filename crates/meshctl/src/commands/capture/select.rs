@@ -6,7 +6,6 @@ use std::num::NonZeroUsize;
 use std::time::Duration;
 
 use ::control::dead::{Details, ShowRequest};
-use ::control::endpoint::Endpoint;
 use async_nats::jetstream::consumer::DeliverPolicy;
 use cli_base::outcome::Failure;
 use cli_base::output::say;
@@ -17,7 +16,6 @@ use envelope::{RawMessage, Timestamp, ids};
 use flows::{Kinds, Timeline};
 use project::Project;
 use replay::StoredEvent;
-use serde_json::json;
 use uuid::Uuid;
 
 use super::spool::{Searched, Spool, own_subjects};
@@ -25,7 +23,6 @@ use crate::commands::flows::index::{self, Index};
 use crate::commands::flows::list::{Selector, first_sequence};
 use crate::commands::flows::name::FlowName;
 use crate::commands::flows::read;
-use crate::commands::received::Received;
 
 const EVERYTHING: &str = "evt.>";
 /// The maximum number of messages to scan after a flow's start for its events on other keys; this takes a fraction of a second.
@@ -210,8 +207,7 @@ async fn dead_letter(broker: &Broker, name: &str) -> anyhow::Result<(Uuid, Detai
     let parsed = name.split_once('/').and_then(|(service, id)| Some((service, id.parse::<i64>().ok()?)));
     let parsed = parsed.filter(|(service, _)| envelope::is_token(service));
     let (service, id) = parsed.ok_or_else(|| Failure::usage(format!("{name:?} is not like payments/17")))?;
-    let request = json!(ShowRequest { id });
-    let letter: Received<Details> = match control::ask_for(broker, service, Endpoint::DeadShow.name(), &request).await {
+    let letter = match control::ask(broker, service, &ShowRequest { id }).await {
         Err(RequestError::Api { code: 404, description }) => {
             return Err(Failure::usage(format!("{name}: {description}")));
         }
@@ -219,7 +215,7 @@ async fn dead_letter(broker: &Broker, name: &str) -> anyhow::Result<(Uuid, Detai
     };
     let no_flow =
         || Failure::usage(format!("{name} is in no flow, as its headers cannot be read; `dead show` prints it"));
-    Ok((letter.summary.flow_id.ok_or_else(no_flow)?, letter.parsed))
+    Ok((letter.summary.flow_id.ok_or_else(no_flow)?, letter))
 }
 
 fn into_event(Details { summary, subject, headers, payload, .. }: Details) -> Option<StoredEvent> {

@@ -1,13 +1,13 @@
 //! `dead redrive` and `dead discard`: preview, confirm, start and poll.
 
-use ::control::endpoint::Endpoint;
+use ::control::dead::PreviewRequest;
+use ::control::operation::Action;
 use clap::Args;
 use cli_base::confirm::confirm;
 use cli_base::outcome::Outcome;
 use cli_base::output::{Format, say};
 use client::broker::Broker;
 use client::operation::{Details, Order};
-use serde_json::{Value, json};
 
 use super::preview::{Preview, Previews};
 use super::select::{DeadLetterId, Filter};
@@ -58,8 +58,8 @@ struct Selection {
 }
 
 /// A redrive or a discard.
-struct Action<'a> {
-    subcommand: &'static str,
+struct Task<'a> {
+    action: Action,
     because: &'a str,
     rate: Option<u16>,
     selection: &'a Selection,
@@ -73,25 +73,25 @@ impl Redrive {
             let (filters, missing) = selection.filter.by_service(broker, &selection.letters, selection.all).await?;
             return super::rehearse::run(broker, filters, missing, format).await;
         }
-        Action { subcommand: "redrive", because, rate: Some(*rate), selection, order }.run(broker, format).await
+        Task { action: Action::Redrive, because, rate: Some(*rate), selection, order }.run(broker, format).await
     }
 }
 
 impl Discard {
     pub(super) async fn run(self, broker: &Broker, format: Format) -> anyhow::Result<Outcome> {
         let Self { selection, because, order } = &self;
-        Action { subcommand: "discard", because, rate: None, selection, order }.run(broker, format).await
+        Task { action: Action::Discard, because, rate: None, selection, order }.run(broker, format).await
     }
 }
 
-impl Action<'_> {
+impl Task<'_> {
     async fn run(&self, broker: &Broker, format: Format) -> anyhow::Result<Outcome> {
         let Selection { letters, filter, all } = self.selection;
         let (filters, missing) = filter.by_service(broker, letters, *all).await?;
-        let question = |filter: Value| json!({ "action": self.subcommand, "filter": filter });
-        let questions = filters.into_iter().map(|(service, filter)| (service, question(filter))).collect();
-        let (asked, mut work) =
-            self.order.look::<Preview>(broker, Endpoint::DeadPreview.name(), questions, missing).await?;
+        let action = self.action;
+        let requests =
+            filters.into_iter().map(|(service, filter)| (service, PreviewRequest { action, filter })).collect();
+        let (asked, mut work) = self.order.look::<Preview>(broker, requests, missing).await?;
         let (previews, missing) = (Previews(asked.answered.into_values().collect()), asked.missing);
         if self.order.dry_run {
             format.print(&previews)?;
@@ -102,15 +102,15 @@ impl Action<'_> {
             say(previews.to_string().trim_end());
         }
         if count > 0
-            && !confirm(&broker.mesh, &format!("{} {count} dead letters", self.subcommand), count, self.order.yes)?
+            && !confirm(&broker.mesh, &format!("{} {count} dead letters", action.as_str()), count, self.order.yes)?
         {
             say("nothing was done");
             return Ok(Outcome::No);
         }
         for preview in &previews.0 {
             let Some(token) = preview.content.token else { continue };
-            let details = Details { token, reason: self.because, rate_per_second: self.rate };
-            work.add(self.order.begin(broker, &preview.service, &format!("dead.{}", self.subcommand), details).await);
+            let details = Details { action, token, reason: self.because, rate_per_second: self.rate };
+            work.add(self.order.begin(broker, &preview.service, details).await);
         }
         work.follow(broker).await;
         let all_right = work.tell(format)?;

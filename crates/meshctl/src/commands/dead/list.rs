@@ -2,15 +2,15 @@
 
 use std::fmt;
 
-use ::control::dead::{Page, Summary};
-use ::control::endpoint::Endpoint;
+use ::control::Reply;
+use ::control::dead::{ListRequest, Page, Summary};
 use clap::Args;
 use cli_base::outcome::{Failure, Outcome};
 use cli_base::output::{Format, table};
 use client::broker::Broker;
 use client::services::{self, Asked, Missing};
 use serde::Serialize;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::select::Filter;
 use crate::commands::received::Received;
@@ -59,8 +59,8 @@ struct More {
 impl List {
     pub(super) async fn run(self, broker: &Broker, format: Format) -> anyhow::Result<Outcome> {
         let filter = self.filter.look_up(broker).await?;
-        let question = json!({ "filter": filter.members(), "limit": self.limit, "cursor": self.cursor });
-        let asked = services::ask(broker, self.filter.service.as_deref(), Endpoint::DeadList.name(), &question).await?;
+        let request = ListRequest { filter: filter.for_service(), limit: Some(self.limit), cursor: self.cursor };
+        let asked = services::ask(broker, self.filter.service.as_deref(), &request).await?;
         let all = DeadLetterList::of(asked);
         format.print(&all)?;
         all.missing.ended(Outcome::from_answer(all.nothing_waits()))
@@ -68,21 +68,21 @@ impl List {
 }
 
 impl DeadLetterList {
-    fn of(asked: Asked<Received<Page>>) -> Self {
+    fn of(asked: Asked<Received<Reply<Page>>>) -> Self {
         let mut all = Self { missing: asked.missing, ..Self::default() };
         asked.answered.into_iter().for_each(|(service, page)| all.take(&service, page));
         all
     }
 
-    fn take(&mut self, service: &str, page: Received<Page>) {
-        for (index, summary) in page.parsed.letters.into_iter().enumerate() {
+    fn take(&mut self, service: &str, page: Received<Reply<Page>>) {
+        for (index, summary) in page.parsed.content.letters.into_iter().enumerate() {
             let mut json = page.json["letters"][index].clone();
             if let Some(fields) = json.as_object_mut() {
                 fields.insert("service".to_owned(), service.into());
             }
             self.letters.push(DeadLetterRow { json, name: format!("{service}/{}", summary.id), summary });
         }
-        self.more.extend(page.parsed.next_cursor.map(|cursor| More { service: service.to_owned(), cursor }));
+        self.more.extend(page.parsed.content.next_cursor.map(|cursor| More { service: service.to_owned(), cursor }));
     }
 
     /// Whether no dead letter needs action. False if there are more pages, which may hold one that does.
@@ -118,11 +118,12 @@ pub(super) fn not_found(name: &str) -> anyhow::Error {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
     use uuid::Uuid;
 
     use super::*;
 
-    fn page(next_cursor: &Value) -> Received<Page> {
+    fn page(next_cursor: &Value) -> Received<Reply<Page>> {
         serde_json::from_value(json!({
             "service": "payments", "build": "1",
             "letters": [{
@@ -157,7 +158,7 @@ there are more of payments: repeat this with --service payments --cursor 17
     fn a_truncated_list_does_not_count_as_resolved() {
         let listed = |state: &str, next_cursor: &Value| {
             let mut page = page(next_cursor);
-            page.parsed.letters[0].state = state.to_owned();
+            page.parsed.content.letters[0].state = state.to_owned();
             let mut letters = DeadLetterList::default();
             letters.take("payments", page);
             letters.nothing_waits()

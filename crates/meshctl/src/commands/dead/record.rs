@@ -1,14 +1,13 @@
 //! `dead operations` and `dead operation`: the audit trail of operations.
 
-use ::control::endpoint::Endpoint;
-use ::control::operation::{Operations as List, Overview, ShowRequest, StopRequest};
+use ::control::Reply;
+use ::control::operation::{ListRequest, Operations as List, Overview, ShowRequest, StopRequest};
 use clap::Args;
 use cli_base::outcome::Outcome;
 use cli_base::output::Format;
 use client::broker::Broker;
 use client::operation::{Operation as Recorded, Work};
 use client::{control, services};
-use serde_json::json;
 use uuid::Uuid;
 
 /// The arguments of `dead operations`.
@@ -35,11 +34,10 @@ pub(crate) struct Operation {
 
 impl Operations {
     pub(super) async fn run(self, broker: &Broker, format: Format) -> anyhow::Result<Outcome> {
-        let asked =
-            services::ask::<List>(broker, self.service.as_deref(), Endpoint::OperationList.name(), &json!({})).await?;
+        let asked = services::ask::<Reply<List>>(broker, self.service.as_deref(), &ListRequest {}).await?;
         let mut recorded = Work::default();
-        for (service, List { operations }) in asked.answered {
-            for Overview { operation_id, .. } in operations {
+        for (service, reply) in asked.answered {
+            for Overview { operation_id, .. } in reply.content.operations {
                 let result = one(broker, &service, operation_id).await;
                 let has_failed = result.is_err();
                 recorded.add(result);
@@ -56,8 +54,8 @@ impl Operations {
 impl Operation {
     pub(super) async fn run(self, broker: &Broker, format: Format) -> anyhow::Result<Outcome> {
         let recorded = if self.stop {
-            let question = json!(StopRequest { operation_id: self.operation_id, who: self.who });
-            let asked = control::ask_for(broker, &self.service, Endpoint::OperationStop.name(), &question).await;
+            let request = StopRequest { operation_id: self.operation_id, who: self.who };
+            let asked = control::ask_as(broker, &self.service, &request).await;
             asked.map_err(|error| error.during(format!("{} did not stop it", self.service)))?
         } else {
             one(broker, &self.service, self.operation_id).await?
@@ -68,7 +66,6 @@ impl Operation {
 }
 
 async fn one(broker: &Broker, service: &str, operation_id: Uuid) -> anyhow::Result<Recorded> {
-    let question = json!(ShowRequest { operation_id });
-    let asked = control::ask_for(broker, service, Endpoint::OperationShow.name(), &question).await;
+    let asked = control::ask_as(broker, service, &ShowRequest { operation_id }).await;
     asked.map_err(|error| error.during(format!("cannot ask {service} for operation {operation_id}")))
 }

@@ -4,15 +4,14 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use ::control::Reply;
-use ::control::endpoint::Endpoint;
-use ::control::rehearsal::{Rehearsal, Rehearsed};
+use ::control::dead::Filter;
+use ::control::rehearsal::{Rehearsal, RehearseRequest, Rehearsed};
 use cli_base::outcome::Outcome;
 use cli_base::output::{Escaped, Format};
 use client::broker::Broker;
 use client::control;
 use client::services::{Asked, Missing};
 use serde::Serialize;
-use serde_json::{Value, json};
 
 use crate::commands::received::Received;
 
@@ -23,14 +22,13 @@ struct Rehearsals {
 
 pub(super) async fn run(
     broker: &Broker,
-    filters: BTreeMap<String, Value>,
+    filters: BTreeMap<String, Filter>,
     missing: Missing,
     format: Format,
 ) -> anyhow::Result<Outcome> {
     let mut asked = Asked::without(missing);
     for (service, filter) in filters {
-        let answer =
-            control::ask_for(broker, &service, Endpoint::DeadRehearse.name(), &json!({ "filter": filter })).await;
+        let answer = control::ask_as(broker, &service, &RehearseRequest { filter }).await;
         asked.take(service, answer);
     }
     let rehearsals = Rehearsals { services: asked.answered.into_values().collect() };

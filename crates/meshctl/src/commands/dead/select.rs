@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::str::FromStr;
 
+use ::control::dead::{self, StateFilter};
 use ::control::endpoint::Endpoint;
-use clap::Args;
+use clap::{Args, ValueEnum};
 use cli_base::outcome::Failure;
 use client::broker::Broker;
 use client::services::{self, Missing};
-use serde_json::{Map, Value, json};
 use uuid::Uuid;
 
 use crate::commands::flows::name::FlowName;
@@ -27,8 +27,8 @@ pub(super) struct Filter {
     #[arg(long, value_name = "CODE")]
     reason: Option<String>,
     /// Only this state [default: parked and dead]
-    #[arg(long, value_parser = ["parked", "dead", "discarded", "all"])]
-    state: Option<String>,
+    #[arg(long)]
+    state: Option<State>,
     /// Only this event type, including its major version
     #[arg(long = "type", value_name = "TYPE")]
     event_type: Option<String>,
@@ -41,6 +41,14 @@ pub(super) struct Filter {
     /// Only this event id
     #[arg(long, value_name = "UUID")]
     event: Option<Uuid>,
+}
+
+#[derive(Debug, Clone, Copy, ValueEnum)]
+enum State {
+    Parked,
+    Dead,
+    Discarded,
+    All,
 }
 
 /// Identifies a dead letter by service and id: `payments/17`, or `17` with `--service payments`.
@@ -82,7 +90,7 @@ impl DeadLetterId {
 
 impl Filter {
     fn is_empty(&self) -> bool {
-        self.members().is_empty() && self.service.is_none()
+        self.for_service() == dead::Filter::default() && self.service.is_none()
     }
 
     /// The same filter, with the flow that its key has started.
@@ -91,19 +99,24 @@ impl Filter {
         Ok(Self { flow: Some(name.look_up(broker).await?), ..self.clone() })
     }
 
-    /// The filter in the JSON form that services expect.
-    pub(super) fn members(&self) -> Map<String, Value> {
-        let texts = [
-            ("subscriber", &self.subscriber),
-            ("reason", &self.reason),
-            ("state", &self.state),
-            ("event_type", &self.event_type),
-            ("key", &self.key),
-        ];
-        let texts = texts.into_iter().filter_map(|(name, value)| Some((name, json!(value.as_ref()?))));
-        let ids = [("flow", self.flow.as_ref().map(FlowName::id)), ("event_id", self.event)];
-        let ids = ids.into_iter().filter_map(|(name, value)| Some((name, json!(value?))));
-        texts.chain(ids).map(|(name, value)| (name.to_owned(), value)).collect()
+    /// The filter as a service takes it.
+    pub(super) fn for_service(&self) -> dead::Filter {
+        let state = self.state.map(|state| match state {
+            State::Parked => StateFilter::Parked,
+            State::Dead => StateFilter::Dead,
+            State::Discarded => StateFilter::Discarded,
+            State::All => StateFilter::All,
+        });
+        dead::Filter {
+            ids: None,
+            subscriber: self.subscriber.clone(),
+            reason: self.reason.clone(),
+            state,
+            event_type: self.event_type.clone(),
+            key: self.key.clone(),
+            flow: self.flow.as_ref().map(FlowName::id),
+            event_id: self.event,
+        }
     }
 
     /// Returns the filter to send to each service. If dead letters are given by id, only their services are queried.
@@ -115,19 +128,19 @@ impl Filter {
         broker: &Broker,
         letters: &[DeadLetterId],
         all: bool,
-    ) -> anyhow::Result<(BTreeMap<String, Value>, Missing)> {
+    ) -> anyhow::Result<(BTreeMap<String, dead::Filter>, Missing)> {
         let filter = self.look_up(broker).await?;
         let named = filter.by_number(letters, all)?;
         if !named.is_empty() {
             return Ok((named, Missing::default()));
         }
-        let found = services::find(broker, self.service.as_deref(), Endpoint::DeadPreview.name()).await?;
-        let filters = found.answered.into_keys().map(|service| (service, Value::from(filter.members())));
+        let found = services::find(broker, self.service.as_deref(), Endpoint::DeadPreview).await?;
+        let filters = found.answered.into_keys().map(|service| (service, filter.for_service()));
         Ok((filters.collect(), found.missing))
     }
 
     /// Groups the given ids by service. Empty when the selection is by filter only.
-    fn by_number(&self, letters: &[DeadLetterId], all: bool) -> anyhow::Result<BTreeMap<String, Value>> {
+    fn by_number(&self, letters: &[DeadLetterId], all: bool) -> anyhow::Result<BTreeMap<String, dead::Filter>> {
         if letters.is_empty() && self.is_empty() && !all {
             return Err(Failure::usage("which dead letters? Name them, give a filter, or pass --all"));
         }
@@ -139,9 +152,7 @@ impl Filter {
         let named = |(service, mut ids): (String, Vec<i64>)| {
             ids.sort_unstable();
             ids.dedup();
-            let mut filter = self.members();
-            filter.insert("ids".to_owned(), json!(ids));
-            (service, Value::from(filter))
+            (service, dead::Filter { ids: Some(ids), ..self.for_service() })
         };
         Ok(ids.into_iter().map(named).collect())
     }
@@ -155,15 +166,19 @@ mod tests {
         texts.iter().map(|text| text.parse().unwrap()).collect()
     }
 
+    fn with_ids(ids: &[i64]) -> dead::Filter {
+        dead::Filter { ids: Some(ids.to_vec()), ..dead::Filter::default() }
+    }
+
     #[test]
     fn dead_letter_ids_are_grouped_by_service() {
         let by_service =
             Filter::default().by_number(&names(&["payments/3", "orders/3", "payments/1", "payments/3"]), false);
         let by_service = by_service.unwrap();
-        assert_eq!(by_service["payments"], json!({ "ids": [1, 3] }));
-        assert_eq!(by_service["orders"], json!({ "ids": [3] }));
+        assert_eq!(by_service["payments"], with_ids(&[1, 3]));
+        assert_eq!(by_service["orders"], with_ids(&[3]));
         let payments = Filter { service: Some("payments".to_owned()), ..Filter::default() };
-        assert_eq!(payments.by_number(&names(&["7"]), false).unwrap()["payments"], json!({ "ids": [7] }));
+        assert_eq!(payments.by_number(&names(&["7"]), false).unwrap()["payments"], with_ids(&[7]));
         assert!(payments.by_number(&names(&["orders/7"]), false).is_err());
         assert!(Filter::default().by_number(&names(&["7"]), false).is_err(), "of which service?");
     }
@@ -174,7 +189,10 @@ mod tests {
         assert!(Filter::default().by_number(&[], true).is_ok());
         let rejected = Filter { reason: Some("rejected".to_owned()), ..Filter::default() };
         assert!(rejected.by_number(&[], false).is_ok());
-        assert_eq!(Value::from(rejected.members()), json!({ "reason": "rejected" }));
+        assert_eq!(
+            rejected.for_service(),
+            dead::Filter { reason: Some("rejected".to_owned()), ..dead::Filter::default() }
+        );
     }
 
     #[test]

@@ -4,13 +4,12 @@ use std::fmt;
 
 use ::control::Reply;
 use ::control::dead::{Details, Payload, ShowRequest};
-use ::control::endpoint::Endpoint;
 use clap::Args;
 use cli_base::outcome::Outcome;
 use cli_base::output::{Escaped, Format};
 use client::broker::{Broker, RequestError};
 use client::control;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::list::not_found;
 use super::select::DeadLetterId;
@@ -34,7 +33,7 @@ type Shown = Received<Reply<Details>>;
 impl Show {
     pub(super) async fn run(self, broker: &Broker, format: Format) -> anyhow::Result<Outcome> {
         let (service, id) = self.letter.resolve(self.service.as_deref())?;
-        match control::ask_for::<Shown>(broker, &service, Endpoint::DeadShow.name(), &json!(ShowRequest { id })).await {
+        match control::ask_as::<Shown>(broker, &service, &ShowRequest { id }).await {
             Ok(shown) => format.print(&shown)?,
             Err(RequestError::Api { code: NOT_FOUND, .. }) => return Err(not_found(&format!("{service}/{id}"))),
             Err(error) => return Err(error.during(format!("cannot ask {service} for a dead letter"))),

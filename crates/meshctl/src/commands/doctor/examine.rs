@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use ::control::endpoint::Endpoint;
+use ::control::outbox::OutboxRequest;
 use ::control::status::StatusReply;
 use async_nats::HeaderMap;
 use cli_base::outcome::Failure;
@@ -163,7 +164,8 @@ async fn examine_services(broker: &Broker, declaration: &Declaration, has_jetstr
             }
         };
         let of_service = async {
-            let replicas = control::ask_all::<StatusReply>(broker, name, Endpoint::Status.name()).await;
+            let replicas = control::statuses(broker, name).await;
+            let replicas = replicas.map(|replies| Vec::from_iter(replies.into_iter().map(|reply| reply.content)));
             (examine_service(broker, name, endpoints, &replicas, probe).await, replicas.unwrap_or_default())
         };
         let ((of_service, replicas), of_subscribers) = tokio::join!(of_service, of_subscribers);
@@ -250,7 +252,7 @@ async fn examine_service(
     if has_failed || !endpoints.contains(Endpoint::Outbox.name()) {
         return found;
     }
-    let outbox = match control::ask::<outbox::Outbox>(broker, service, Endpoint::Outbox.name()).await {
+    let outbox = match control::ask_as::<outbox::Outbox>(broker, service, &OutboxRequest {}).await {
         Ok(outbox) => checks::outbox(&outbox),
         Err(error) => {
             let remedy = "look in its log, and at its database";

@@ -2,8 +2,7 @@
 
 use std::time::Duration;
 
-use ::control::endpoint::Endpoint;
-use ::control::subscriber::{Omission, Subscribers};
+use ::control::subscriber::{ListRequest, Omission};
 use cli_base::clock;
 use cli_base::output::Escaped;
 use client::broker::Broker;
@@ -15,7 +14,7 @@ use super::{Check, Finding};
 const REPORTED_FOR: Duration = Duration::from_hours(14 * 24);
 
 pub(super) async fn check(broker: &Broker, service: &str) -> Vec<Check> {
-    let omissions = match control::ask::<Subscribers>(broker, service, Endpoint::SubscriberList.name()).await {
+    let omissions = match control::ask(broker, service, &ListRequest {}).await {
         Ok(listed) => listed.omissions,
         Err(error) => {
             let name = format!("omissions of {service}");

@@ -2,8 +2,7 @@
 
 use std::time::Duration;
 
-use ::control::endpoint::Endpoint;
-use ::control::outbox::Probed;
+use ::control::outbox::ProbeRequest;
 use anyhow::Context;
 use client::broker::Broker;
 use client::control;
@@ -34,8 +33,7 @@ async fn arrival(broker: &Broker, service: &str) -> anyhow::Result<Duration> {
     // Subscribe before sending the request, so that the event is not missed.
     let mut events = Following::from_now_on(broker, &format!("evt.{service}.{ROUTE_PROBED}.v1.*")).await?;
     let asked = Instant::now();
-    let probed: Probed =
-        control::ask(broker, service, Endpoint::RouteProbe.name()).await.context("it does not commit an event")?;
+    let probed = control::ask(broker, service, &ProbeRequest {}).await.context("it does not commit an event")?;
     let id = probed.event_id.to_string();
     let arrived = async {
         loop {

@@ -10,7 +10,7 @@ use client::declarations::Declarations;
 use client::services::{self, Asked, Missing};
 use flows::Kinds;
 use futures_util::future::join_all;
-use replay::erasure::{Answer, Call, IDS_MAX, OBSERVER, Order, Plan, Request, Search, SearchResult, Sightings};
+use replay::erasure::{self, Answer, Call, IDS_MAX, OBSERVER, Order, Plan, Request, Search, SearchResult, Sightings};
 
 use super::events::Events;
 use super::side_streams;
@@ -140,7 +140,7 @@ impl<'a> Stores<'a> {
         let (mut all, mut seen) = (SearchResult::default(), Sightings::default());
         for mut call in calls.iter().cloned() {
             loop {
-                match control::ask_for(self.broker, service, "erase", &call.to_json()).await? {
+                match control::ask_at(self.broker, &erasure::subject(service), &call.to_json()).await? {
                     Answer::Error(why) => return Err(refusal(why)),
                     Answer::Page { found, sightings, next } => {
                         all.add(found);

@@ -15,7 +15,6 @@ use flows::{
 };
 use futures_util::future::join_all;
 use serde::Serialize;
-use serde_json::json;
 use uuid::Uuid;
 
 use super::unhandled::{FailedDelivery, RedrivenDelivery};
@@ -104,21 +103,6 @@ impl Deliveries {
     }
 }
 
-/// Queries the services that may move the open ones among these flows. `timeout` applies to each request.
-pub(crate) async fn gather(
-    broker: &Broker,
-    timelines: &[Timeline],
-    services: &[ServiceEntry],
-    heartbeats: &BTreeMap<String, Vec<Heartbeat>>,
-    timeout: Duration,
-) -> BTreeMap<String, Evidence> {
-    let kinds = Kinds::new(services, &[], BTreeSet::new());
-    let links = Links::default();
-    let mut survey = Survey::new(&kinds, &links, timelines, heartbeats);
-    ask_all(broker, &mut survey, timeout).await;
-    survey.into_evidence()
-}
-
 /// Sends a survey's requests, and adds the replies to it. `timeout` applies to each request.
 pub(crate) async fn ask_all(broker: &Broker, survey: &mut Survey<'_>, timeout: Duration) {
     ask_all_but(broker, survey, timeout, &BTreeSet::new()).await;
@@ -150,8 +134,7 @@ async fn ask(
 ) -> Vec<(ExplainRequest, Result<ExplainReply, Silence>)> {
     let mut replies = Vec::new();
     for request in requests {
-        let question = json!(request);
-        let reply = match tokio::time::timeout(timeout, control::ask_for(broker, service, "explain", &question)).await {
+        let reply = match tokio::time::timeout(timeout, control::ask(broker, service, &request)).await {
             Ok(Ok(reply)) => Ok(reply),
             Ok(Err(RequestError::NobodyListens(_))) if has_no_control_endpoints(broker, service).await => Err(
                 Silence::Unanswered("according to its consumer's metadata, it answers no control requests".to_owned()),

@@ -3,14 +3,13 @@
 use std::fmt;
 
 use client::broker::Broker;
-use client::control::ask_for;
+use client::control::ask;
 use client::declarations::Declarations;
 use control::saga::{SagaState, SagaStates};
 use envelope::json::Json;
 use futures_util::future::join_all;
 use replay::personal::{PersonalValues, Scope};
 use serde::Serialize;
-use serde_json::json;
 
 use super::exact::ExactTimeline;
 
@@ -30,8 +29,8 @@ pub(super) struct ShownSaga {
 /// Services that do not answer are skipped.
 pub(super) async fn of(broker: &Broker, timeline: &ExactTimeline, declarations: &Declarations) -> Vec<ShownSaga> {
     let answers = declarations.catalogue.services.iter().map(|entry| async move {
-        let question = json!(flows::saga_question(&timeline.events, entry)?);
-        let SagaStates { sagas } = ask_for(broker, &entry.service, "explain", &question).await.ok()?;
+        let request = flows::saga_question(&timeline.events, entry)?;
+        let SagaStates { sagas } = ask(broker, &entry.service, &request).await.ok()?;
         Some(Vec::from_iter(sagas.into_iter().map(|state| (entry.service.clone(), state))))
     });
     let states: Vec<_> = join_all(answers).await.into_iter().flatten().flatten().collect();

@@ -6,16 +6,15 @@ use std::time::Duration;
 
 use cli_base::output::say;
 use client::broker::Broker;
-use client::control::ask_for;
+use client::control::ask;
 use client::{dead_letters, services};
-use control::dead::{Page, Summary};
+use control::dead::{Filter, ListRequest, Summary};
 use control::endpoint::Endpoint;
 use control::explain::Redrive;
 use flows::Timeline;
 use flows::links::Links;
 use futures_util::future::join_all;
 use serde::Serialize;
-use serde_json::json;
 use uuid::Uuid;
 
 /// A frozen service must not hold up the report that is about to name it.
@@ -79,8 +78,12 @@ pub(super) struct RedrivenDelivery {
 /// Asks for the ids of the dead letters that are shown, which a service's account of its deliveries does not have.
 pub(super) async fn find_ids(broker: &Broker, failed: &mut [FailedDelivery]) {
     for letter in failed.iter_mut().take(DEAD_LETTERS_SHOWN) {
-        let request = json!({ "filter": { "event_id": letter.event_id, "subscriber": letter.subscriber } });
-        let Ok(page) = ask_for::<Page>(broker, &letter.service, Endpoint::DeadList.name(), &request).await else {
+        let filter = Filter {
+            event_id: Some(letter.event_id),
+            subscriber: Some(letter.subscriber.clone()),
+            ..Filter::default()
+        };
+        let Ok(page) = ask(broker, &letter.service, &ListRequest { filter, ..ListRequest::default() }).await else {
             return;
         };
         letter.id = page.letters.first().map(|found| found.id);

@@ -4,6 +4,7 @@ use std::fmt;
 
 use ::control::Reply;
 use ::control::endpoint::Endpoint;
+use ::control::operation::Action;
 use ::control::outbox::{RetryFilter, RetryPreview};
 use clap::Args;
 use cli_base::confirm::confirm;
@@ -13,7 +14,6 @@ use client::broker::Broker;
 use client::operation::{Details, Order};
 use client::services::{self, Asked};
 use serde::Serialize;
-use serde_json::json;
 use uuid::Uuid;
 
 use crate::commands::received::Received;
@@ -51,10 +51,9 @@ struct Previews(Vec<Preview>);
 impl Retry {
     pub(super) async fn run(self, broker: &Broker, format: Format) -> anyhow::Result<Outcome> {
         let Asked { answered, missing } = self.found(broker).await?;
-        let question = json!(RetryFilter { event_id: self.event_id, key: self.key, event_type: self.event_type });
-        let questions = answered.into_keys().map(|service| (service, question.clone())).collect();
-        let (asked, mut work) =
-            self.order.look::<Preview>(broker, Endpoint::OutboxPreview.name(), questions, missing).await?;
+        let filter = RetryFilter { event_id: self.event_id, key: self.key, event_type: self.event_type };
+        let requests = answered.into_keys().map(|service| (service, filter.clone())).collect();
+        let (asked, mut work) = self.order.look::<Preview>(broker, requests, missing).await?;
         let (previews, missing) = (Previews(asked.answered.into_values().collect()), asked.missing);
         if self.order.dry_run {
             format.print(&previews)?;
@@ -70,8 +69,8 @@ impl Retry {
         }
         for preview in &previews.0 {
             let Some(token) = preview.content.token else { continue };
-            let details = Details { token, reason: &self.because, rate_per_second: None };
-            work.add(self.order.begin(broker, &preview.service, Endpoint::OutboxRetry.name(), details).await);
+            let details = Details { action: Action::Retry, token, reason: &self.because, rate_per_second: None };
+            work.add(self.order.begin(broker, &preview.service, details).await);
         }
         let all_right = work.tell(format)?;
         missing.ended(Outcome::from_answer(all_right && !previews.are_truncated()))
@@ -82,7 +81,7 @@ impl Retry {
         if !narrowed && self.service.is_none() && !self.all {
             return Err(Failure::usage("which events? Name one, a key, a type or a service, or pass --all"));
         }
-        services::find(broker, self.service.as_deref(), Endpoint::OutboxPreview.name()).await
+        services::find(broker, self.service.as_deref(), Endpoint::OutboxPreview).await
     }
 }
 

@@ -3,7 +3,6 @@
 use std::fmt;
 
 use ::control::Reply;
-use ::control::endpoint::Endpoint;
 use ::control::outbox::{self, Cause, Event, Lease, WhyRequest};
 use clap::Args;
 use cli_base::outcome::Outcome;
@@ -12,7 +11,7 @@ use cli_base::output::{Escaped, Format};
 use client::broker::Broker;
 use client::services;
 use serde::Serialize;
-use serde_json::{Value, json};
+use serde_json::Value;
 use uuid::Uuid;
 
 use crate::commands::received::Received;
@@ -46,10 +45,8 @@ struct Explanations {
 
 impl Why {
     pub(super) async fn run(self, broker: &Broker, format: Format) -> anyhow::Result<Outcome> {
-        let question = json!(WhyRequest { event_id: self.event_id, key: self.key.clone() });
-        let asked =
-            services::ask::<Explanation>(broker, self.service.as_deref(), Endpoint::OutboxWhy.name(), &question)
-                .await?;
+        let request = WhyRequest { event_id: self.event_id, key: self.key.clone() };
+        let asked = services::ask::<Explanation>(broker, self.service.as_deref(), &request).await?;
         let known = asked.answered.into_values().filter(|answer| !answer.content.events.is_empty());
         let explanations = Explanations { known: known.collect(), about_key: self.key.is_some() };
         format.print(&explanations)?;

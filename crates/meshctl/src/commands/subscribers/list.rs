@@ -3,8 +3,7 @@
 use std::fmt;
 
 use ::control::Reply;
-use ::control::endpoint::Endpoint;
-use ::control::subscriber::{Subscriber, Subscribers};
+use ::control::subscriber::{ListRequest, Subscriber, Subscribers};
 use cli_base::outcome::Outcome;
 use cli_base::output::{Escaped, Format, say, table};
 use client::broker::Broker;
@@ -12,7 +11,6 @@ use client::replicas::Replicas;
 use client::{STREAM, dead_letters, services};
 use futures_util::future::join_all;
 use serde::Serialize;
-use serde_json::json;
 
 use crate::commands::received::Received;
 
@@ -34,7 +32,7 @@ struct Absent {
 }
 
 pub(super) async fn run(broker: &Broker, service: Option<&str>, format: Format) -> anyhow::Result<Outcome> {
-    let asked = services::ask(broker, service, Endpoint::SubscriberList.name(), &json!({})).await?;
+    let asked = services::ask(broker, service, &ListRequest {}).await?;
     let mut listed = Listed { services: asked.answered.into_values().collect(), absent: Vec::new() };
     if !asked.missing.jetstream_away {
         for found in join_all(listed.services.iter().map(|reply| absent(broker, reply))).await {

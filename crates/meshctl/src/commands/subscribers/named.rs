@@ -1,12 +1,10 @@
 //! The subscriber that a command acts on.
 
-use ::control::endpoint::Endpoint;
+use ::control::subscriber::PauseRequest;
+use ::control::{Request, View};
 use clap::Args;
 use client::broker::Broker;
 use client::control;
-use serde::Serialize;
-use serde::de::DeserializeOwned;
-use serde_json::json;
 
 /// The reason that is recorded when none is given.
 pub(super) const NO_REASON: &str = "none given";
@@ -24,13 +22,16 @@ pub(crate) struct Named {
 }
 
 impl Named {
-    pub(super) async fn ask<A: DeserializeOwned>(
+    pub(super) async fn ask<V: View>(
         &self,
         broker: &Broker,
-        endpoint: Endpoint,
-        request: impl Serialize,
-    ) -> anyhow::Result<A> {
-        let answer = control::ask_for(broker, &self.service, endpoint.name(), &json!(request)).await;
-        answer.map_err(|error| error.during(&self.service))
+        request: &impl Request<Reply = V::Of>,
+    ) -> anyhow::Result<V> {
+        control::ask_as(broker, &self.service, request).await.map_err(|error| error.during(&self.service))
+    }
+
+    /// The body of a pause or a resume, whatever was done to the subscriber before.
+    pub(super) fn pause_request(&self, reason: String) -> PauseRequest {
+        PauseRequest { subscriber: self.subscriber.clone(), who: self.who.clone(), reason, revision: None }
     }
 }

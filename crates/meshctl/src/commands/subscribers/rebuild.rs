@@ -4,8 +4,7 @@ use std::fmt;
 use std::time::Duration;
 
 use ::control::Reply;
-use ::control::endpoint::Endpoint;
-use ::control::rebuild::{Gaps, Preview, Rebuild, ShowRequest, StartRequest, State};
+use ::control::rebuild::{Gaps, Preview, PreviewRequest, Rebuild, ShowRequest, StartRequest, State};
 use clap::Args;
 use cli_base::confirm::confirm;
 use cli_base::outcome::{Failure, Outcome};
@@ -51,7 +50,8 @@ type Shown = Received<Reply<Rebuild>>;
 
 impl Arguments {
     pub(super) async fn run(self, broker: &Broker, format: Format) -> anyhow::Result<Outcome> {
-        let preview: Previewed = self.named.ask(broker, Endpoint::RebuildPreview, self.request()).await?;
+        let request = PreviewRequest { subscriber: self.named.subscriber.clone() };
+        let preview: Previewed = self.named.ask(broker, &request).await?;
         if self.dry_run {
             format.print(&preview)?;
             return Ok(Outcome::Yes);
@@ -65,10 +65,6 @@ impl Arguments {
         let ended = self.follow(broker).await?;
         format.print(&ended)?;
         Ok(Outcome::from_answer(ended.content.state == State::Finished && ended.content.set_aside == 0))
-    }
-
-    fn request(&self) -> ShowRequest {
-        ShowRequest { subscriber: self.named.subscriber.clone() }
     }
 
     /// Returns false if the user declines.
@@ -89,16 +85,17 @@ impl Arguments {
         let run = preview.latest.as_ref().map_or(1, |latest| latest.run + 1);
         let partial = self.partial || self.force;
         let request = StartRequest { subscriber, run, who, reason: self.because.clone(), partial };
-        self.named.ask::<Shown>(broker, Endpoint::RebuildStart, request).await.map(|_| true)
+        self.named.ask::<Shown>(broker, &request).await.map(|_| true)
     }
 
     /// Polls until the rebuild has ended or is paused. The service may restart meanwhile.
     async fn follow(&self, broker: &Broker) -> anyhow::Result<Shown> {
         const STEPS: u64 = 1_000;
+        let request = ShowRequest { subscriber: self.named.subscriber.clone() };
         let mut bar = Progress::new("rebuilding", STEPS);
         let (mut done, mut moved_at, mut reported) = (0, Instant::now(), None);
         while moved_at.elapsed() < STALLED_AFTER {
-            let trouble = match self.named.ask::<Shown>(broker, Endpoint::RebuildShow, self.request()).await {
+            let trouble = match self.named.ask::<Shown>(broker, &request).await {
                 Ok(shown) if !shown.content.state.is_running() || shown.content.paused => return Ok(shown),
                 Ok(shown) => {
                     if std::mem::replace(&mut done, shown.content.done) != shown.content.done {

@@ -2,8 +2,8 @@
 
 use std::fmt;
 
-use ::control::dead::Preview;
-use ::control::endpoint::Endpoint;
+use ::control::dead::{Filter, PreviewRequest};
+use ::control::operation::Action;
 use anyhow::{Context, bail, ensure};
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
@@ -19,7 +19,6 @@ use nats_rules::{DECLARATIONS_AGE_MAX, DeclaredSubscriber};
 use project::nats::config::without_server_notes;
 use project::nats::{AssetKind, Config};
 use serde::Serialize;
-use serde_json::json;
 use streams::subscribers;
 
 use super::named::{NO_REASON, Named};
@@ -119,15 +118,16 @@ impl Retirement<'_> {
     /// One operation takes a limited number of deliveries, so this repeats until none is left.
     async fn discard(self, broker: &Broker) -> anyhow::Result<u64> {
         let order = Order { yes: true, dry_run: false, who: self.who.to_owned(), operation_id: None };
-        let question = json!({ "action": "discard", "filter": { "subscriber": self.subscriber } });
+        let filter = Filter { subscriber: Some(self.subscriber.to_owned()), ..Filter::default() };
+        let request = PreviewRequest { action: Action::Discard, filter };
         let mut discarded = 0;
         loop {
-            let preview = control::ask_for::<Preview>(broker, self.service, Endpoint::DeadPreview.name(), &question);
+            let preview = control::ask(broker, self.service, &request);
             let Some(token) = preview.await.map_err(|error| error.during(self.service))?.token else {
                 return Ok(discarded);
             };
-            let details = Details { token, reason: self.because, rate_per_second: None };
-            let operation = order.begin(broker, self.service, Endpoint::DeadDiscard.name(), details).await?;
+            let details = Details { action: Action::Discard, token, reason: self.because, rate_per_second: None };
+            let operation = order.begin(broker, self.service, details).await?;
             ensure!(operation.is_right() && operation.total > 0, "{operation}");
             discarded += operation.total;
         }

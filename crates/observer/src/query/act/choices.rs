@@ -4,11 +4,9 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use control::act::{Choices, ListRequest, Timer, revision};
-use control::endpoint::Endpoint;
 use envelope::ids;
 use flows::operator::Target;
 use futures_util::future::join_all;
-use serde_json::json;
 use tokio::time::timeout;
 
 use crate::access::Caller;
@@ -67,8 +65,7 @@ impl Observer {
     pub(super) async fn choices_of(&self, service: &str, target: &Target) -> Result<Choices, Error> {
         let mut all = Choices::default();
         for header_flow in self.store.header_flows(target.flow_id).await? {
-            let request = json!(ListRequest { flow_id: header_flow });
-            let listed: Choices = self.ask(service, Endpoint::ActList.name(), &request).await?;
+            let listed = self.ask(service, &ListRequest { flow_id: header_flow }).await?;
             let mut flows = Vec::from_iter(listed.scheduled.iter().map(|timer| ids::flow(&timer.key)));
             flows.push(header_flow);
             let links = self.store.starters(&flows).await?;

@@ -6,7 +6,7 @@ use anyhow::bail;
 use clap::{ArgGroup, Args};
 use cli_base::outcome::{Failure, Outcome};
 use client::broker::{Broker, RequestError};
-use client::control::ask_for;
+use client::control::ask;
 use client::declarations::Declarations;
 use client::services::{Asked, Missing};
 use control::act::Edit;
@@ -15,7 +15,6 @@ use control::saga::{SagaState, SagaStates, SagasRequest};
 use envelope::ids;
 use flows::operator::{Subject, Wish};
 use futures_util::future::join_all;
-use serde_json::json;
 
 use super::KEY_FLAG;
 use super::chosen::Chosen;
@@ -92,10 +91,10 @@ impl Correct {
         let key = self.key.as_ref().unwrap_or(&flow.target.name);
         let subscribing = declarations.catalogue.services.iter().filter(|entry| !entry.reactions.is_empty());
         let answers = subscribing.map(async |entry| {
-            let question = flows::saga_question(events.unwrap_or_default(), entry).unwrap_or_else(|| SagasRequest {
+            let request = flows::saga_question(events.unwrap_or_default(), entry).unwrap_or_else(|| SagasRequest {
                 sagas_of: ExplainRequest { events: Vec::new(), keys: vec![key.clone()] },
             });
-            (&entry.service, ask_for(broker, &entry.service, "explain", &json!(question)).await)
+            (&entry.service, ask(broker, &entry.service, &request).await)
         });
         let mut asked = Asked::without(Missing::default());
         for (service, answer) in join_all(answers).await {

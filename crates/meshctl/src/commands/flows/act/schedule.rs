@@ -2,14 +2,12 @@
 
 use clap::Args;
 use client::broker::Broker;
-use client::control::ask_for;
+use client::control::ask;
 use client::declarations::Declarations;
-use control::act::{Choices, ListRequest};
-use control::endpoint::Endpoint;
+use control::act::ListRequest;
 use envelope::ids;
 use flows::operator::{Subject, Wish};
 use futures_util::{StreamExt, TryStreamExt, stream};
-use serde_json::json;
 
 use super::chosen::{Chosen, FLOWS_AT_ONCE, Which};
 use super::services::unanswered;
@@ -45,8 +43,7 @@ impl Scheduled {
 async fn with_timers(broker: &Broker, service: &str, mut flow: Chosen) -> anyhow::Result<Chosen> {
     let target = &mut flow.target;
     for &flow_id in &flow.header_ids {
-        let request = json!(ListRequest { flow_id });
-        let choices = ask_for::<Choices>(broker, service, Endpoint::ActList.name(), &request).await;
+        let choices = ask(broker, service, &ListRequest { flow_id }).await;
         for timer in choices.map_err(|error| unanswered(service, error))?.scheduled {
             if ids::is_flow_of(target.flow_id, &timer.key) || target.has_event_about(&timer.key) {
                 target.timers.push(timer);

@@ -5,10 +5,9 @@ use std::time::Duration;
 use async_trait::async_trait;
 use cli_base::outcome::Failure;
 use client::broker::{Broker, RequestError};
-use client::control::ask_for;
+use client::control::ask;
+use control::Request;
 use flows::operator::Services;
-use serde::de::DeserializeOwned;
-use serde_json::Value;
 
 pub(super) struct Control<'a>(pub(super) &'a Broker);
 
@@ -16,13 +15,8 @@ pub(super) struct Control<'a>(pub(super) &'a Broker);
 impl Services for Control<'_> {
     type Error = RequestError;
 
-    async fn call<A: DeserializeOwned>(
-        &self,
-        service: &str,
-        endpoint: &str,
-        request: &Value,
-    ) -> Result<A, RequestError> {
-        ask_for(self.0, service, endpoint, request).await
+    async fn call<R: Request>(&self, service: &str, request: &R) -> Result<R::Reply, RequestError> {
+        ask(self.0, service, request).await
     }
 
     fn refusal(error: &RequestError) -> Option<String> {
