@@ -12,7 +12,7 @@ use serde::de::DeserializeOwned;
 use super::Incoming;
 use super::execution::panic_error;
 use super::give_up::Limits;
-use super::registry::{Declaration, ErasedSubscriber, Prepared, PreparedCall, Registry, received};
+use super::registry::{Declaration, ErasedSubscriber, Prepared, PreparedCall, Registry, Runs, received};
 use crate::base::patience::HandlerTimeout;
 use crate::handler::call::{Call, CallSubscriber, GaveUp};
 use crate::handler::failure::{Failure, OrReject};
@@ -104,8 +104,8 @@ impl<S: CallSubscriber> Prepared for PendingCall<S> {
         })
     }
 
-    fn outside_call(&mut self) -> Option<&mut dyn PreparedCall> {
-        Some(self)
+    fn runs(&mut self) -> Runs<'_> {
+        Runs::AfterCall(self)
     }
 }
 

@@ -56,7 +56,7 @@ pub(crate) use inbox::{BatchError, Begun, Ended, Execution, Inbox, Unit};
 pub(crate) use incoming::Incoming;
 pub(crate) use outcome::{Outcome, QUEUED};
 pub(crate) use read_position::ReadPosition;
-pub(crate) use registry::{ErasedSubscriber, Prepared, Registry};
+pub(crate) use registry::{ErasedSubscriber, Prepared, Registry, Runs};
 pub(crate) use setting::{DeclaredOrder, OrderSetting};
 pub(crate) use verdict::Outage;
 pub use verdict::{DeadReason, ParkReason, Retry, RetryCause, Verdict};

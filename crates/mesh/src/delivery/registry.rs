@@ -194,25 +194,33 @@ impl<Context> dyn ErasedSubscriber<Context> + '_ {
 
 /// A decoded message, bound to its handler.
 pub(crate) trait Prepared<Context = Tx>: Send {
+    /// Runs the handler's part of the runtime's transaction.
     fn run<'a>(self: Box<Self>, context: &'a mut Context) -> BoxFuture<'a, Result<Handled, Failure>>;
 
-    /// The call that has to be made first, outside any transaction.
-    fn outside_call(&mut self) -> Option<&mut dyn PreparedCall> {
-        None
+    fn runs(&mut self) -> Runs<'_> {
+        Runs::InTransaction
     }
+}
 
-    /// The request to a program that claims and commits the delivery itself. It follows the outside call, if there is one.
-    fn remote_claim(&self) -> Option<Arc<dyn RemoteClaim>> {
-        None
-    }
+/// How a handler runs.
+pub(crate) enum Runs<'a> {
+    /// In the runtime's transaction, and nowhere else.
+    InTransaction,
+    /// It first makes a call, outside any transaction. The runtime's transaction or a library then records the result.
+    AfterCall(&'a mut dyn PreparedCall),
+    /// A library's pure step is asked first, and the runtime's transaction stores the answer.
+    AfterStep(&'a mut dyn PreparedStep),
+    /// In another program, which claims and commits the delivery itself.
+    InProgram(Arc<dyn RemoteClaim>),
+}
 
-    /// The request to a saga's step in another program, which precedes the transaction. The turn is held until that has ended.
-    fn ask_step<'a>(&'a mut self, _: &'a PgPool, _service: &'a str) -> Option<BoxFuture<'a, Option<Turn>>> {
-        None
-    }
+/// The request to a saga's pure step in another program.
+pub(crate) trait PreparedStep: Send {
+    /// Makes the request. The turn has to be held until the transaction has ended.
+    fn ask<'a>(&'a mut self, pool: &'a PgPool, service: &'a str) -> BoxFuture<'a, Option<Turn>>;
 
-    /// Makes that request about this state in place of the stored one.
-    fn suppose_state(&mut self, _: &Row) {}
+    /// Makes the request be about this state in place of the stored one.
+    fn suppose_state(&mut self, state: &Row);
 }
 
 /// A delivery that waits for its [list](super::lists).
@@ -290,6 +298,11 @@ pub(crate) trait PreparedCall: Send {
 
     /// Whether a handler of the service records how the call has ended, and not the runtime alone.
     fn has_recording_handler(&self) -> bool;
+
+    /// The request with which a library records how the call has ended, if it does that in its own transaction.
+    fn recording_claim(&self) -> Option<Arc<dyn RemoteClaim>> {
+        None
+    }
 
     /// Present if the call has a function for giving up.
     fn limits(&self) -> Option<Limits> {

@@ -8,7 +8,6 @@ use envelope::ids;
 use futures_util::future::BoxFuture;
 use ordering::recovery::{Missed, Rehearsed, Step, Work};
 use replay::StoredEvent;
-use sqlx::PgPool;
 use tokio::sync::oneshot;
 use uuid::Uuid;
 
@@ -20,12 +19,11 @@ use super::subscribers::Subscribers;
 use super::{RecoveryError, letters};
 use crate::base::context::ServiceContext;
 use crate::delivery::execution::isolated;
-use crate::delivery::{Delivery, Ended, ErasedSubscriber, Execution, Inbox, Incoming, Next, Prepared, Verdict};
+use crate::delivery::{Delivery, Ended, ErasedSubscriber, Execution, Inbox, Incoming, Next, Prepared, Runs, Verdict};
 use crate::handler::failure::{Failure, Postponed};
 use crate::handler::kind::Kind;
 use crate::handler::remote::library::Program;
 use crate::handler::replayable::{ErasedReplay, Redo};
-use crate::handler::saga::remote::Turn;
 use crate::handler::saga::table::{self, Row};
 use crate::handler::subscriber::Handled;
 use crate::handler::tx::{Database, ROUTE_PROBED, Tx};
@@ -218,13 +216,18 @@ impl Redoer<'_> {
                 Ok(handler) => handler,
                 Err(error) => return Ended::Undecodable(error),
             };
-            if let Err(ended) = inbox.call_outside(&execution, &mut *handler).await {
-                return ended;
-            }
-            let Some(remote) = handler.remote_claim().filter(|remote| remote.subscriber().kind.is_of_library()) else {
+            let remote = match handler.runs() {
+                Runs::InTransaction | Runs::AfterStep(_) => None,
+                Runs::AfterCall(call) => match inbox.call_outside(&execution, call).await {
+                    Ok(()) => call.recording_claim(),
+                    Err(ended) => return ended,
+                },
+                Runs::InProgram(remote) => Some(remote),
+            };
+            let Some(remote) = remote.filter(|remote| remote.subscriber().kind.is_of_library()) else {
                 return inbox.run(execution, Box::new(Compared { handler, events, fence })).await;
             };
-            match inbox.redo_in_library(execution, handler, &*remote, &events).await {
+            match inbox.redo_in_library(execution, &*remote, &events).await {
                 Ended::Settled(Verdict::Handled) => {
                     let recorded = inbox.context.links.bound(record_apart(&database, &inbox.context, &fence, &events));
                     recorded
@@ -331,8 +334,12 @@ impl Prepared for Compared {
         })
     }
 
-    fn ask_step<'a>(&'a mut self, pool: &'a PgPool, service: &'a str) -> Option<BoxFuture<'a, Option<Turn>>> {
-        self.handler.ask_step(pool, service)
+    /// A call has been made by now, and only the runtime's own transaction can be compared.
+    fn runs(&mut self) -> Runs<'_> {
+        match self.handler.runs() {
+            Runs::AfterStep(step) => Runs::AfterStep(step),
+            Runs::InTransaction | Runs::AfterCall(_) | Runs::InProgram(_) => Runs::InTransaction,
+        }
     }
 }
 

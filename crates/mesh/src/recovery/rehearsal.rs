@@ -7,7 +7,7 @@ use replay::StoredEvent;
 
 use super::sent;
 use crate::base::context::ServiceContext;
-use crate::delivery::{ErasedSubscriber, Incoming, Prepared};
+use crate::delivery::{ErasedSubscriber, Incoming, Prepared, Runs};
 use crate::handler::failure::Failure;
 use crate::handler::saga::table::{self, Row};
 use crate::handler::tx::{Database, Tx};
@@ -31,10 +31,12 @@ impl Rehearsal {
     pub(super) async fn run(self, database: Database, context: Arc<ServiceContext>) -> Result<Rehearsed<Row>, Failure> {
         let cause = self.incoming.metadata().map_err(Clone::clone)?;
         let mut handler = Arc::clone(&self.subscriber).prepare(&self.incoming, 2)?;
-        handler.suppose_state(&self.found);
-        let _turn = match handler.ask_step(database.pool(), context.name) {
-            Some(asking) => asking.await,
-            None => None,
+        let _turn = match handler.runs() {
+            Runs::AfterStep(step) => {
+                step.suppose_state(&self.found);
+                step.ask(database.pool(), context.name).await
+            }
+            _ => None,
         };
         let mut tx = Tx::begin_reaction(&database, &context, self.subscriber.name(), cause).await?;
         let rehearsed = self.step(&mut tx, handler).await;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use envelope::{Event, EventType};
 
 use super::{TestBed, message};
-use crate::delivery::{Incoming, Next, Verdict};
+use crate::delivery::{Incoming, Next, Runs, Verdict};
 use crate::store::postgres::give_up;
 
 impl TestBed {
@@ -20,8 +20,8 @@ impl TestBed {
         let event_type = EventType::of::<E>();
         let mut verdicts = Vec::new();
         for subscriber in self.registry.subscribed(&event_type) {
-            let limits = Arc::clone(&subscriber).prepare(&incoming, 1)?.outside_call().and_then(|call| call.limits());
-            if limits.is_some() {
+            let mut prepared = Arc::clone(&subscriber).prepare(&incoming, 1)?;
+            if matches!(prepared.runs(), Runs::AfterCall(call) if call.limits().is_some()) {
                 give_up::store(self.pool(), incoming.id(), subscriber.name(), error).await?;
                 let delivered = self.delivery.deliver(&subscriber, &incoming, &mut Next::First).await;
                 verdicts.push((subscriber.name(), delivered.verdict));

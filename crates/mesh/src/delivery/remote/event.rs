@@ -9,27 +9,27 @@ use serde_json::value::RawValue;
 use super::cloud_event;
 use crate::base::telemetry::trace;
 use crate::delivery::Incoming;
-use crate::delivery::registry::{Prepared, RemoteClaim};
+use crate::delivery::registry::{Prepared, RemoteClaim, Runs};
 use crate::handler::failure::Failure;
 use crate::handler::remote::RemoteSubscriber;
 use crate::handler::subscriber::Handled;
 use crate::handler::tx::Tx;
 
-/// The result of running a subscriber that claims its deliveries itself in a transaction of the runtime, which therefore rolls back.
-#[derive(Debug, thiserror::Error)]
-#[error("only the program can commit this delivery; redrive it")]
-pub(crate) struct ProgramCommits;
+/// The failure of a delivery that is run in a transaction of the runtime, although its program has to claim it.
+pub(super) fn only_the_program_commits() -> Failure {
+    Failure::Reject(anyhow::anyhow!("only the program can commit this delivery; redrive it"))
+}
 
 /// A delivery that the program claims and commits itself.
 pub(super) struct Claiming(pub(super) Arc<dyn RemoteClaim>);
 
 impl Prepared for Claiming {
     fn run<'a>(self: Box<Self>, _: &'a mut Tx) -> BoxFuture<'a, Result<Handled, Failure>> {
-        Box::pin(async { Err(Failure::Reject(ProgramCommits.into())) })
+        Box::pin(async { Err(only_the_program_commits()) })
     }
 
-    fn remote_claim(&self) -> Option<Arc<dyn RemoteClaim>> {
-        Some(Arc::clone(&self.0))
+    fn runs(&mut self) -> Runs<'_> {
+        Runs::InProgram(Arc::clone(&self.0))
     }
 }
 

@@ -9,12 +9,14 @@ use serde_json::json;
 use serde_json::value::RawValue;
 use uuid::Uuid;
 
-use super::event::{Claiming, ProgramCommits, RemoteEvent};
+use super::event::{Claiming, RemoteEvent, only_the_program_commits};
 use super::steps::{Stepping, Steps};
 use crate::base::gathering::Gathering;
 use crate::delivery::calling::stored_result;
 use crate::delivery::give_up::Limits;
-use crate::delivery::registry::{LibraryRoute, LibrarySteps, Prepared, PreparedCall, Registry, RemoteClaim, Sending};
+use crate::delivery::registry::{
+    LibraryRoute, LibrarySteps, Prepared, PreparedCall, Registry, RemoteClaim, Runs, Sending,
+};
 use crate::handler::call::{Call, GaveUp};
 use crate::handler::failure::Failure;
 use crate::handler::kind::Kind;
@@ -215,6 +217,11 @@ impl PreparedCall for Calling {
         self.ending_to_record().is_some()
     }
 
+    fn recording_claim(&self) -> Option<Arc<dyn RemoteClaim>> {
+        let ending = Some(self.ending_to_record()?);
+        Some(Arc::new(Request { of: Arc::clone(&self.of), event: Arc::clone(&self.event), ending }))
+    }
+
     fn answer(&mut self, result: String) {
         self.result = Some(result);
     }
@@ -232,7 +239,7 @@ impl Prepared for Calling {
     fn run<'a>(self: Box<Self>, tx: &'a mut Tx) -> BoxFuture<'a, Result<Handled, Failure>> {
         Box::pin(async move {
             if self.ending_to_record().is_some() {
-                return Err(Failure::Reject(ProgramCommits.into()));
+                return Err(only_the_program_commits());
             }
             let answered: Answered = stored_result(self.result.as_deref())?;
             effects::apply(self.of.allowed().check(&answered.effects)?, tx).await?;
@@ -240,12 +247,7 @@ impl Prepared for Calling {
         })
     }
 
-    fn outside_call(&mut self) -> Option<&mut dyn PreparedCall> {
-        Some(self)
-    }
-
-    fn remote_claim(&self) -> Option<Arc<dyn RemoteClaim>> {
-        let ending = Some(self.ending_to_record()?);
-        Some(Arc::new(Request { of: Arc::clone(&self.of), event: Arc::clone(&self.event), ending }))
+    fn runs(&mut self) -> Runs<'_> {
+        Runs::AfterCall(self)
     }
 }

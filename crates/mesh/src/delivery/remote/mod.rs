@@ -21,7 +21,6 @@ use crate::handler::options::Options;
 use crate::handler::remote::RemoteSubscriber;
 use event::RemoteEvent;
 
-pub(crate) use event::ProgramCommits;
 pub(crate) use webhook::EventsInReply;
 
 struct Remote {

@@ -14,7 +14,7 @@ use uuid::Uuid;
 use super::event::RemoteEvent;
 use crate::base::context::ServiceContext;
 use crate::delivery::Incoming;
-use crate::delivery::registry::{AskedList, LibrarySteps, Prepared, PreparedBatch};
+use crate::delivery::registry::{AskedList, LibrarySteps, Prepared, PreparedBatch, PreparedStep, Runs};
 use crate::handler::failure::Failure;
 use crate::handler::remote::RemoteSubscriber;
 use crate::handler::remote::effects::Allowed;
@@ -147,14 +147,14 @@ impl Stepping {
     }
 }
 
-impl Prepared for Stepping {
+impl PreparedStep for Stepping {
     fn suppose_state(&mut self, state: &Row) {
         self.supposed = Some(state.clone());
     }
 
     /// The step's failure waits for the transaction, whose claim may show that the delivery is settled or has to wait.
-    fn ask_step<'a>(&'a mut self, pool: &'a PgPool, service: &'a str) -> Option<BoxFuture<'a, Option<Turn>>> {
-        Some(Box::pin(async move {
+    fn ask<'a>(&'a mut self, pool: &'a PgPool, service: &'a str) -> BoxFuture<'a, Option<Turn>> {
+        Box::pin(async move {
             match async { self.steps.saga.read(pool, self.steps.key(&self.event)?).await }.await {
                 Ok((turn, mut read)) => {
                     if let Some(supposed) = self.supposed.clone() {
@@ -169,7 +169,13 @@ impl Prepared for Stepping {
                     None
                 }
             }
-        }))
+        })
+    }
+}
+
+impl Prepared for Stepping {
+    fn runs(&mut self) -> Runs<'_> {
+        Runs::AfterStep(self)
     }
 
     fn run<'a>(self: Box<Self>, tx: &'a mut Tx) -> BoxFuture<'a, Result<Handled, Failure>> {

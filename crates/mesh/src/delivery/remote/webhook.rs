@@ -12,7 +12,7 @@ use uuid::Uuid;
 use super::event::{Claiming, RemoteEvent};
 use super::reply::{self, StoredEvent};
 use crate::delivery::calling::stored_result;
-use crate::delivery::registry::{Prepared, PreparedCall, Registry, RemoteClaim, Sending};
+use crate::delivery::registry::{Prepared, PreparedCall, Registry, RemoteClaim, Runs, Sending};
 use crate::handler::call::Call;
 use crate::handler::failure::Failure;
 use crate::handler::kind::{Kind, Mode};
@@ -175,7 +175,7 @@ impl Prepared for Replying {
         })
     }
 
-    fn outside_call(&mut self) -> Option<&mut dyn PreparedCall> {
-        Some(self)
+    fn runs(&mut self) -> Runs<'_> {
+        Runs::AfterCall(self)
     }
 }

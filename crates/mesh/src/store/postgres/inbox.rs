@@ -21,7 +21,7 @@ use crate::base::connections::Held;
 use crate::base::{failpoints, patience, uncounted};
 use crate::delivery::content::Content;
 use crate::delivery::dead_letter::DeadLetter;
-use crate::delivery::registry::Prepared;
+use crate::delivery::registry::{Prepared, PreparedCall, RemoteClaim, Runs};
 use crate::delivery::{
     Attempts, BatchError, Begun, Ended, Execution, Inbox, Incoming, Next, OrderSetting, Outage, Outcome, ReadPosition,
     Unit, Verdict, Waiting,
@@ -103,24 +103,29 @@ impl Inbox for SqlInbox {
     }
 
     async fn run(self, execution: Execution<Letter>, mut handler: Box<dyn Prepared>) -> Ended {
-        if let Err(ended) = self.call_outside(&execution, &mut *handler).await {
-            return ended;
-        }
-        let _connection = match self.connection_to_record(execution.name, &mut *handler).await {
-            Ok(connection) => connection,
-            Err(postponed) => return Ended::Failed(postponed.into()),
-        };
-        if let Some(remote) = handler.remote_claim() {
-            let ended = super::remote::run(&self, execution, handler, &*remote, None).boxed().await;
-            return ended.unwrap_or_else(|Outage(why)| Ended::Outage(why));
-        }
-        let _turn = match handler.ask_step(&self.pool, self.context.name) {
-            Some(asking) => match self.ask(asking.map(Ok)).await {
-                Ok(turn) => turn,
+        // Both are held until the transaction has ended.
+        let _connection;
+        let _turn;
+        match handler.runs() {
+            Runs::InTransaction => {}
+            Runs::AfterCall(call) => {
+                if let Err(ended) = self.call_outside(&execution, call).await {
+                    return ended;
+                }
+                _connection = match self.connection_to_record(execution.name, call).await {
+                    Ok(connection) => connection,
+                    Err(postponed) => return Ended::Failed(postponed.into()),
+                };
+                if let Some(remote) = call.recording_claim() {
+                    return self.run_in_program(execution, &*remote).await;
+                }
+            }
+            Runs::AfterStep(step) => match self.ask(step.ask(&self.pool, self.context.name).map(Ok)).await {
+                Ok(turn) => _turn = turn,
                 Err(Outage(why)) => return Ended::Outage(why),
             },
-            None => None,
-        };
+            Runs::InProgram(remote) => return self.run_in_program(execution, &*remote).await,
+        }
         let handler = self.recording(handler, execution.name, &execution.incoming);
         let transaction = execution.transaction(&self, handler).map(Ok);
         self.context.links.bound(transaction).await.unwrap_or_else(from_database)
@@ -209,13 +214,18 @@ impl Inbox for SqlInbox {
 }
 
 impl SqlInbox {
+    async fn run_in_program(&self, execution: Execution<Letter>, remote: &dyn RemoteClaim) -> Ended {
+        let ended = super::remote::run(self, execution, remote, None).boxed().await;
+        ended.unwrap_or_else(|Outage(why)| Ended::Outage(why))
+    }
+
     /// An outside call holds no connection, so the handler that records its result takes its turn for one only now.
     async fn connection_to_record(
         &self,
         subscriber: &'static str,
-        handler: &mut dyn Prepared,
+        call: &mut dyn PreparedCall,
     ) -> Result<Option<Held>, Postponed> {
-        if !handler.outside_call().is_some_and(|call| call.has_recording_handler()) {
+        if !call.has_recording_handler() {
             return Ok(None);
         }
         let taking =
@@ -224,13 +234,12 @@ impl SqlInbox {
         uncounted::wait(taking).await.map_err(postponed)
     }
 
-    /// Gives the handler the result of its outside call, if it makes one.
+    /// Makes a handler's outside call, or gives it the stored result.
     pub(crate) async fn call_outside(
         &self,
         execution: &Execution<Letter>,
-        handler: &mut dyn Prepared,
+        call: &mut dyn PreparedCall,
     ) -> Result<(), Ended> {
-        let Some(call) = handler.outside_call() else { return Ok(()) };
         let Execution { name, incoming, letter, .. } = execution;
         let delivery =
             calls::Delivery { subscriber: name, incoming, attempt: execution.attempt, is_letter: letter.is_some() };
@@ -256,60 +265,73 @@ pub(super) enum Step {
 }
 
 impl Execution<Letter> {
-    pub(super) async fn transaction(self, inbox: &SqlInbox, prepared: Box<dyn Prepared>) -> Ended {
-        let cause = match self.incoming.metadata() {
-            Ok(metadata) => metadata,
-            Err(error) => return Ended::Undecodable(error.clone()),
-        };
-        let begun = uncounted::wait(Tx::begin_reaction(&inbox.database, &inbox.context, self.name, cause)).await;
-        let mut tx = match begun {
+    async fn transaction(self, inbox: &SqlInbox, prepared: Box<dyn Prepared>) -> Ended {
+        let mut tx = match self.begin(inbox).await {
             Ok(tx) => tx,
-            Err(error) => return Ended::Outage(error.to_string()),
+            Err(ended) => return ended,
         };
-        match self.in_transaction(inbox, &mut tx, prepared).await {
-            Ok(Step::Commit(verdict)) => {
-                failpoints::hit("consume.before_commit");
-                match tx.commit().await {
-                    Ok(()) => Ended::Settled(verdict),
-                    Err(error) => from_database(error),
-                }
-            }
-            Ok(Step::Stop(ended)) => roll_back(tx, ended).await,
-            Err(failure) => roll_back(tx, from_failure(failure)).await,
+        let step = match self.claim(inbox, &mut tx).await.transpose() {
+            Some(step) => step,
+            None => self.handle(inbox, &mut tx, prepared).await.map(Step::Commit),
+        };
+        conclude(tx, step).await
+    }
+
+    /// Claims a delivery that another program will claim, and rolls back. So duplicates, order and held keys have one set of rules.
+    /// `None` if nothing is in the program's way.
+    pub(super) async fn try_claim(&self, inbox: &SqlInbox) -> Option<Ended> {
+        let mut tx = match self.begin(inbox).await {
+            Ok(tx) => tx,
+            Err(ended) => return Some(ended),
+        };
+        match self.claim(inbox, &mut tx).await.transpose() {
+            Some(step) => Some(conclude(tx, step).await),
+            None => tx.rollback().await.err().map(|error| Ended::Outage(error.to_string())),
         }
     }
 
-    pub(super) async fn in_transaction(
-        &self,
-        inbox: &SqlInbox,
-        tx: &mut Tx,
-        prepared: Box<dyn Prepared>,
-    ) -> Result<Step, Failure> {
+    async fn begin(&self, inbox: &SqlInbox) -> Result<Tx, Ended> {
+        let cause = self.incoming.metadata().map_err(|error| Ended::Undecodable(error.clone()))?;
+        let begun = uncounted::wait(Tx::begin_reaction(&inbox.database, &inbox.context, self.name, cause)).await;
+        begun.map_err(|error| Ended::Outage(error.to_string()))
+    }
+
+    /// `None` if the delivery is claimed, and its handler may run.
+    pub(super) async fn claim(&self, inbox: &SqlInbox, tx: &mut Tx) -> Result<Option<Step>, Failure> {
         let event_id = self.incoming.id();
         let claim = match &self.letter {
             None => claims::claim(tx, event_id, self.name, self.incoming.key(), self.incoming.content()).await?,
             Some(letter) => letter.claim(tx, self.name, &self.incoming).await?,
         };
-        let is_redrive = self.letter.is_some();
-        if !is_redrive && matches!(claim, Claim::Claimed | Claim::Behind(_) | Claim::Queued(_)) {
+        if self.letter.is_none() && matches!(claim, Claim::Claimed | Claim::Behind(_) | Claim::Queued(_)) {
             held::admit(tx, &inbox.context, self.incoming.key()).await?;
         }
-        match claim {
-            Claim::Claimed => {}
+        Ok(Some(match claim {
+            Claim::Claimed => return Ok(None),
             // A redelivery was counted before it was found settled.
             Claim::Duplicate if self.attempt > 1 && self.letter.is_none() => {
                 super::attempts::forget(tx, event_id, self.name).await?;
-                return Ok(Step::Commit(Verdict::Duplicate));
+                Step::Commit(Verdict::Duplicate)
             }
-            Claim::Duplicate => return Ok(Step::Stop(Ended::Settled(Verdict::Duplicate))),
-            Claim::Behind(event) => return Ok(Step::Stop(Ended::Behind(event))),
-            Claim::Queued(event) => return Ok(Step::Stop(Ended::Queued(event))),
-            Claim::Elsewhere => return Ok(Step::Stop(Ended::Elsewhere)),
-        }
+            Claim::Duplicate => Step::Stop(Ended::Settled(Verdict::Duplicate)),
+            Claim::Behind(event) => Step::Stop(Ended::Behind(event)),
+            Claim::Queued(event) => Step::Stop(Ended::Queued(event)),
+            Claim::Elsewhere => Step::Stop(Ended::Elsewhere),
+        }))
+    }
+
+    /// Runs the handler of a claimed delivery, and records its result.
+    pub(super) async fn handle(
+        &self,
+        inbox: &SqlInbox,
+        tx: &mut Tx,
+        prepared: Box<dyn Prepared>,
+    ) -> Result<Verdict, Failure> {
+        let event_id = self.incoming.id();
         flows::remember(tx, self.incoming.metadata().ok().as_slice()).await?;
         failpoints::hit("consume.after_inbox_insert");
         let begun = Instant::now();
-        let handled = if held::concerns(&inbox.context, &self.incoming, is_redrive) {
+        let handled = if held::concerns(&inbox.context, &self.incoming, self.letter.is_some()) {
             held::run(tx, self.name, &self.incoming, prepared).await?
         } else {
             prepared.run(tx).await?
@@ -325,7 +347,21 @@ impl Execution<Letter> {
         if let Handled::NoEffect(reason) = handled {
             claims::record_no_effect(tx, event_id, self.name, reason).await?;
         }
-        Ok(Step::Commit(handled.into()))
+        Ok(handled.into())
+    }
+}
+
+async fn conclude(tx: Tx, step: Result<Step, Failure>) -> Ended {
+    match step {
+        Ok(Step::Commit(verdict)) => {
+            failpoints::hit("consume.before_commit");
+            match tx.commit().await {
+                Ok(()) => Ended::Settled(verdict),
+                Err(error) => from_database(error),
+            }
+        }
+        Ok(Step::Stop(ended)) => roll_back(tx, ended).await,
+        Err(failure) => roll_back(tx, from_failure(failure)).await,
     }
 }
 

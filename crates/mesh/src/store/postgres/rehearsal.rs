@@ -2,6 +2,7 @@
 //!
 //! No transaction spans a request, so for a program on a library each dead letter has its own.
 
+use std::ops::ControlFlow;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,8 +26,8 @@ use super::remote::ticket::{self, Purpose};
 use crate::base::panics;
 use crate::base::patience;
 use crate::delivery::dead_letter::plan::Plan;
-use crate::delivery::remote::ProgramCommits;
-use crate::delivery::{Ended, ErasedSubscriber, Execution, Prepared, Registry};
+use crate::delivery::registry::RemoteClaim;
+use crate::delivery::{Ended, ErasedSubscriber, Execution, Prepared, Registry, Runs};
 use crate::handler::failure::Failure;
 use crate::handler::kind::Kind;
 use crate::handler::remote::library::EVENT;
@@ -118,28 +119,43 @@ impl SqlInbox {
         Ok(letters)
     }
 
-    /// A step is asked before the runtime's transaction. A claim is posted after it, once that has shown that nothing is in the way.
+    /// A step is asked before the runtime's transaction.
     async fn rehearse_in_library(
         &self,
         id: i64,
         loaded: &LoadedLetter,
         subscriber: &Arc<dyn ErasedSubscriber>,
     ) -> Result<Ran, Failure> {
-        let (incoming, attempt) = (loaded.incoming()?, loaded.attempts.unsigned_abs());
-        let mut prepared = Arc::clone(subscriber).prepare(&incoming, attempt)?;
-        let _turn = match prepared.ask_step(&self.pool, self.context.name) {
-            Some(asking) => within_limit(asking).await?,
-            None => None,
+        let mut prepared = Arc::clone(subscriber).prepare(&loaded.incoming()?, loaded.attempts.unsigned_abs())?;
+        let _turn = match prepared.runs() {
+            Runs::InProgram(remote) => return self.rehearse_claim(id, loaded, subscriber, &*remote).await,
+            Runs::AfterStep(step) => within_limit(step.ask(&self.pool, self.context.name)).await?,
+            Runs::InTransaction | Runs::AfterCall(_) => None,
         };
-        let remote = prepared.remote_claim();
         let mut tx = self.begin_rehearsal().await?;
         let ran = self.rehearse_one(&mut tx, id, loaded, subscriber, Some(prepared)).await;
         tx.rollback().await?;
-        let is_open = ran.as_ref().is_err_and(|failure| failure.error().is::<ProgramCommits>());
-        let Some((remote, endpoint)) = remote.zip(subscriber.library_claims()).filter(|_| is_open) else { return ran };
-        let execution = Execution { name: subscriber.name(), incoming, attempt, letter: Some(Letter::alone(id)) };
+        ran
+    }
+
+    /// Posts a claim after the runtime's own has shown that nothing is in the way, and has been rolled back.
+    async fn rehearse_claim(
+        &self,
+        id: i64,
+        loaded: &LoadedLetter,
+        subscriber: &Arc<dyn ErasedSubscriber>,
+        remote: &dyn RemoteClaim,
+    ) -> Result<Ran, Failure> {
+        let mut tx = self.begin_rehearsal().await?;
+        let claimed = self.claim_letter(&mut tx, id, loaded, subscriber).await;
+        tx.rollback().await?;
+        let execution = match claimed? {
+            ControlFlow::Continue(execution) => execution,
+            ControlFlow::Break(ran) => return Ok(ran),
+        };
+        let endpoint = subscriber.library_claims().ok_or_else(|| anyhow!("the subscriber has no library"))?;
         let server = ticket::server(self).await?;
-        let ticket = ticket::encode(self, &execution, &*remote, &server, Some(&Purpose::Rehearsal(())))?;
+        let ticket = ticket::encode(self, &execution, remote, &server, Some(&Purpose::Rehearsal(())))?;
         let posting = endpoint.post(EVENT, self.context.clock.draw_id(), remote.cloud_event(&ticket)?, None);
         let Answer { events } = within_limit(posting).await??.json()?;
         Ok(("handled", String::new(), events))
@@ -153,16 +169,40 @@ impl SqlInbox {
         subscriber: &Arc<dyn ErasedSubscriber>,
         prepared: Option<Box<dyn Prepared>>,
     ) -> Result<Ran, Failure> {
-        let waits = |event: Uuid| ("waits", format!("{event} of the same key is still dead-lettered"), Vec::new());
+        let execution = match self.claim_letter(tx, id, loaded, subscriber).await? {
+            ControlFlow::Continue(execution) => execution,
+            ControlFlow::Break(ran) => return Ok(ran),
+        };
+        let Execution { name, ref incoming, attempt, .. } = execution;
+        let prepared = prepared.map_or_else(|| Arc::clone(subscriber).prepare(incoming, attempt), Ok)?;
+        let verdict = execution.handle(self, tx, prepared).await?;
+        sqlx::raw_sql(KEEP_LETTER).execute(&mut *tx).await?;
+        let cause = incoming.metadata().map_err(|error| anyhow!(error.clone()))?;
+        let scheduled = scheduled(tx, cause, &format!("{}/{name}@", self.context.name)).await?;
+        let staged =
+            tx.take_staged().into_iter().map(|it| event(it.event_id, it.event_type, it.key, &it.payload, None));
+        Ok((verdict.label(), verdict.detail().to_owned(), staged.chain(scheduled).collect()))
+    }
+
+    /// Claims a dead letter as a redrive would. Breaks with the outcome if its handler would not run.
+    async fn claim_letter(
+        &self,
+        tx: &mut Tx,
+        id: i64,
+        loaded: &LoadedLetter,
+        subscriber: &Arc<dyn ErasedSubscriber>,
+    ) -> Result<ControlFlow<Ran, Execution<Letter>>, Failure> {
+        let ends =
+            |outcome: &'static str, detail: &str| Ok(ControlFlow::Break((outcome, detail.to_owned(), Vec::new())));
+        let waits = |event: Uuid| ends("waits", &format!("{event} of the same key is still dead-lettered"));
         if subscriber.kind().calls_outside() {
-            return Ok(("refused", "it calls another system, which cannot be rolled back".to_owned(), Vec::new()));
+            return ends("refused", "it calls another system, which cannot be rolled back");
         }
         if let Some(event) = held_order::waits_for(&mut **tx, id).await? {
-            return Ok(waits(event));
+            return waits(event);
         }
         let (name, incoming, attempt) = (subscriber.name(), loaded.incoming()?, loaded.attempts.unsigned_abs());
         let cause = incoming.metadata().map_err(|error| anyhow!(error.clone()))?;
-        let prepared = prepared.map_or_else(|| Arc::clone(subscriber).prepare(&incoming, attempt), Ok)?;
         tx.begin_handler(name, Origin::from(cause));
         (tx.repeat.is_compared, tx.repeat.original_time) = (false, None);
         sqlx::raw_sql(LIMIT_STATEMENTS).execute(&mut **tx).await?;
@@ -171,16 +211,15 @@ impl SqlInbox {
              where id = $1 and state = 'discarded'", id,);
         undiscard.execute(&mut **tx).await?;
         let execution = Execution { name, incoming: Arc::clone(&incoming), attempt, letter: Some(Letter::alone(id)) };
-        let verdict = match execution.in_transaction(self, tx, prepared).await? {
-            Step::Commit(verdict) | Step::Stop(Ended::Settled(verdict)) => verdict,
-            Step::Stop(Ended::Behind(event)) => return Ok(waits(event)),
-            Step::Stop(_) => return Ok(("waits", "a redrive or a rebuild is running".to_owned(), Vec::new())),
-        };
-        sqlx::raw_sql(KEEP_LETTER).execute(&mut *tx).await?;
-        let scheduled = scheduled(tx, cause, &format!("{}/{name}@", self.context.name)).await?;
-        let staged =
-            tx.take_staged().into_iter().map(|it| event(it.event_id, it.event_type, it.key, &it.payload, None));
-        Ok((verdict.label(), verdict.detail().to_owned(), staged.chain(scheduled).collect()))
+        match execution.claim(self, tx).await? {
+            None => Ok(ControlFlow::Continue(execution)),
+            Some(Step::Commit(verdict) | Step::Stop(Ended::Settled(verdict))) => {
+                sqlx::raw_sql(KEEP_LETTER).execute(&mut *tx).await?;
+                ends(verdict.label(), verdict.detail())
+            }
+            Some(Step::Stop(Ended::Behind(event))) => waits(event),
+            Some(Step::Stop(_)) => ends("waits", "a redrive or a rebuild is running"),
+        }
     }
 }
 

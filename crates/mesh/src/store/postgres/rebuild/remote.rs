@@ -12,7 +12,7 @@ use time::format_description::well_known::Rfc3339;
 use uuid::Uuid;
 
 use super::run::Run;
-use crate::delivery::{ErasedSubscriber, Execution, Incoming};
+use crate::delivery::{ErasedSubscriber, Execution, Incoming, Runs};
 use crate::handler::failure::{Failure, OrReject};
 use crate::handler::remote::library::{EVENT, EVENTS, Endpoint, JSON};
 use crate::store::postgres::remote::ticket::{self, Purpose};
@@ -59,8 +59,10 @@ pub(super) async fn apply(
     let batch = subscriber.options().batch.get();
     let (name, server, purpose) = (subscriber.name(), ticket::server(inbox).await?, Purpose::Rebuild(run.number));
     let cloud_event = |incoming: &&Arc<Incoming>| -> Result<String, Failure> {
-        let prepared = Arc::clone(subscriber).prepare(incoming, 1).or_reject()?;
-        let remote = prepared.remote_claim().context("the subscriber has no library")?;
+        let mut prepared = Arc::clone(subscriber).prepare(incoming, 1).or_reject()?;
+        let Runs::InProgram(remote) = prepared.runs() else {
+            return Err(anyhow::anyhow!("the subscriber has no library").into());
+        };
         let execution = Execution { name, incoming: Arc::clone(incoming), attempt: 1, letter: None };
         Ok(remote.cloud_event(&ticket::encode(inbox, &execution, &*remote, &server, Some(&purpose))?)?)
     };

@@ -9,7 +9,7 @@ use super::lookup::{self, Answer, State};
 use super::ticket::{self, Purpose};
 use super::wake_relay;
 use crate::base::{failpoints, patience};
-use crate::delivery::registry::{AskedList, LibrarySteps, RemoteClaim};
+use crate::delivery::registry::{AskedList, LibrarySteps, RemoteClaim, Runs};
 use crate::delivery::{BatchError, Execution, Outage, Unit, Verdict};
 use crate::handler::remote::library::{self, EVENTS, Endpoint};
 use crate::handler::tx::Writes;
@@ -79,7 +79,8 @@ fn claims(inbox: &SqlInbox, units: &[Unit], found: &[Answer]) -> Vec<Claim> {
     let mut saga_keys = HashSet::new();
     let claim = |(index, (unit, found)): (usize, (&Unit, &Answer))| {
         let _in_its_trace = unit.span.enter();
-        let remote = Arc::clone(&unit.subscriber).prepare(&unit.incoming, 1).ok()?.remote_claim()?;
+        let mut prepared = Arc::clone(&unit.subscriber).prepare(&unit.incoming, 1).ok()?;
+        let Runs::InProgram(remote) = prepared.runs() else { return None };
         let step = remote.step().ok()?;
         if found.state != State::Open || step.is_some_and(|step| !saga_keys.insert(step.key.to_ascii_lowercase())) {
             return None;

@@ -19,8 +19,8 @@ use replay::StoredEvent;
 use super::dead_letter::Letter;
 use super::{SqlInbox, attempts, calls};
 use crate::base::{failpoints, metrics};
-use crate::delivery::registry::{Prepared, RemoteClaim, Sending};
-use crate::delivery::remote::{EventsInReply, ProgramCommits};
+use crate::delivery::registry::{RemoteClaim, Sending};
+use crate::delivery::remote::EventsInReply;
 use crate::delivery::{Ended, Execution, Inbox, Outage, Verdict};
 use crate::handler::failure::{Failure, Postponed};
 use crate::handler::remote::ClosedConnection;
@@ -33,11 +33,10 @@ impl SqlInbox {
     pub(crate) async fn redo_in_library(
         &self,
         execution: Execution<Letter>,
-        handler: Box<dyn Prepared>,
         remote: &dyn RemoteClaim,
         events: &[StoredEvent],
     ) -> Ended {
-        let ended = run(self, execution, handler, remote, Some(&Purpose::redo(events))).await;
+        let ended = run(self, execution, remote, Some(&Purpose::redo(events))).await;
         ended.unwrap_or_else(|Outage(why)| Ended::Outage(why))
     }
 }
@@ -45,7 +44,6 @@ impl SqlInbox {
 pub(super) async fn run(
     inbox: &SqlInbox,
     execution: Execution<Letter>,
-    handler: Box<dyn Prepared>,
     remote: &dyn RemoteClaim,
     redo: Option<&Purpose>,
 ) -> Result<Ended, Outage> {
@@ -74,13 +72,10 @@ pub(super) async fn run(
     if before.state == State::ClaimedAlone {
         return lone_claim::keep(inbox, &execution, "no answer to an earlier request is on record").await;
     }
-    if before.state != State::Open || letter.is_some() || may_be_held() {
-        // Claim as for any handler, and roll back. So duplicates, order and held keys have one set of rules.
-        let trial = Execution { incoming: incoming.clone(), ..execution };
-        match inbox.ask(async { Ok(trial.transaction(inbox, handler).await) }).await? {
-            Ended::Failed(failure) if failure.error().is::<ProgramCommits>() => {}
-            ended => return Ok(ended),
-        }
+    if (before.state != State::Open || letter.is_some() || may_be_held())
+        && let Some(ended) = inbox.ask(async { Ok(execution.try_claim(inbox).await) }).await?
+    {
+        return Ok(ended);
     }
     let post = |sending| post(inbox, &execution, remote, &before.server, redo, sending);
     let mut posted = post(if redo.is_some() { Sending::Redo } else { Sending::Usual }).await;
