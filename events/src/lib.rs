@@ -9,7 +9,7 @@
 //! 1. Add the struct to its service's module, to this file and to `contract::all`.
 //! 2. List it in a `publishes![]`, and add a step to `flow.rs` if a service must answer it.
 //! 3. Add a sample for each reason code, and rows to `tests/contracts/bodies.rs` and `generated.rs`.
-//! 4. Run `cargo mesh sync` and `cargo mesh contracts check`.
+//! 4. Run `cargo mesh sync` and `cargo mesh check`.
 
 pub mod asyncapi;
 pub mod catalogue;

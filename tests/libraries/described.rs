@@ -88,7 +88,7 @@ pub(super) fn files(folder: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
 async fn a_description_gives_every_file_and_the_same_schema_from_zod_and_pydantic() {
     let project = shop();
     assert_eq!(project.expect(0, "sync").await.err, "");
-    project.expect(0, "contracts check").await;
+    project.expect(0, "check --only contracts").await;
     let schema = read_json(&project, SCHEMA);
     let count = json!({ "description": "How many.", "type": "integer", "minimum": 1, "maximum": SAFE });
     let line =
@@ -113,7 +113,7 @@ async fn a_description_gives_every_file_and_the_same_schema_from_zod_and_pydanti
     for file in ["orders/subscribers.toml", "orders/events.ts"] {
         project.write(file, &format!("\u{feff}{}", project.read(file).replace('\n', "\r\n")));
     }
-    project.expect(0, "sync --check").await;
+    project.expect(0, "check --only generated").await;
 
     let mut changed = pydantic();
     changed["properties"]["note"] = json!({ "description": "Anything." });
@@ -214,10 +214,10 @@ async fn two_packages_that_import_each_others_events_are_synced_in_one_go() {
     let event = |name: &str| json!({ "type": format!("bills.{name}"), "key": "id", "schema": schema });
     let mut bills = json!({ "protocol": 1, "service": "bills", "events": [event("bill_sent.v1")] });
     describe(&project, "bills", "grep -q 'class OrderPlaced(' generated/events.py", &bills);
-    assert!(project.expect(1, "sync --check").await.err.contains("is out of date: run `meshctl sync`"));
+    assert!(project.expect(1, "check --only generated").await.err.contains("is out of date: run `meshctl sync`"));
     assert!(!project.root.join("bills/generated").exists());
     project.expect(0, "sync").await;
-    project.expect(0, "sync --check").await;
+    project.expect(0, "check --only generated").await;
     assert!(!project.read("orders/events.ts").contains("OrderPlaced"), "a package declares its own events");
     assert!(project.read("bills/generated/events.py").contains("email: str | None = Field(default=None"));
 
@@ -241,7 +241,7 @@ async fn a_service_without_a_known_source_file_gets_the_type_of_a_pulled_event()
     let printed = project.expect(0, "new subscriber charge --service bank --on orders.order_placed").await.out;
     assert!(printed.contains("by hand") && printed.contains("OrderPlaced, in bank/events.ts"), "{printed}");
     assert!(project.read("bank/events.ts").contains("export const OrderPlaced"));
-    project.expect(0, "sync --check").await;
+    project.expect(0, "check --only generated").await;
 }
 
 #[tokio::test]
@@ -256,5 +256,5 @@ async fn a_released_tuple_outlives_an_update_of_zod() {
         schema["properties"]["shelf"][keyword] = value;
     }
     describe(&project, "orders", "true", &orders(&schema));
-    project.expect(0, "sync --check").await;
+    project.expect(0, "check --only generated").await;
 }

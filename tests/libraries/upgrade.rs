@@ -239,6 +239,19 @@ async fn an_edited_library_stays_and_a_skipped_step_is_offered_again() {
 }
 
 #[tokio::test]
+async fn the_checks_of_a_workflow_are_rewritten_with_its_line_endings() {
+    let project = unpack(Project::without_cargo(), RELEASE_0_3, "python").await;
+    project.write(".github/workflows/ci.yml", "- run: meshctl sync --check\r\n- run: meshctl contracts check\r\n");
+    let by_catalogue = "graph:\n\tmeshctl graph --check --catalogue theirs\n";
+    project.write("Makefile", by_catalogue);
+    let report = upgrade(&project, "").await;
+    let expected = "- run: meshctl check --only generated\r\n- run: meshctl check --only contracts\r\n";
+    assert_eq!(project.read(".github/workflows/ci.yml"), expected);
+    assert_eq!(project.read("Makefile"), by_catalogue);
+    assert!(each(&report["by_hand"], "path").contains(&"Makefile"), "{report:#}");
+}
+
+#[tokio::test]
 async fn nothing_is_written_without_consent_or_to_a_newer_project() {
     let project = unpack(Project::without_cargo(), RELEASE_0_3, "python").await;
     let before = files(&project.root);

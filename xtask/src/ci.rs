@@ -83,7 +83,7 @@ fn run_tool(name: &'static str, version: &str, arguments: &[&str]) -> anyhow::Re
     tree::run(Command::new(program).args(arguments).current_dir(tree::root()))
 }
 
-/// Runs `meshctl sync --check`. The selection gives the programs the features of the test build, and builds the test programs and the
+/// Checks the generated files. The selection gives the programs the features of the test build, and builds the test programs and the
 /// benchmark that `cargo test` leaves out, so that they are linted too.
 fn sync() -> anyhow::Result<()> {
     let targets = ["--bins", "--test", "*", "--bench", "*"];
@@ -91,7 +91,7 @@ fn sync() -> anyhow::Result<()> {
     let meshctl = std::env::current_exe().context("cannot find this program's own file")?.with_file_name("meshctl");
     // Each of the other examples has a test that does this.
     for project in [tree::root(), tree::root().join("examples/loyalty")] {
-        tree::run(Command::new(&meshctl).args(["sync", "--check", "--no-build"]).current_dir(project))?;
+        tree::run(Command::new(&meshctl).args(["check", "--only", "generated", "--no-build"]).current_dir(project))?;
     }
     Ok(())
 }

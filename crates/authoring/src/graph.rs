@@ -1,4 +1,4 @@
-//! `graph`: draws the publishers and subscribers in the catalogue, and checks the graph for defects.
+//! `graph`: draws the publishers and subscribers in the catalogue, with the defects of the graph.
 
 pub mod check;
 mod draw;
@@ -23,7 +23,7 @@ pub(crate) use text::word;
 
 /// The arguments of `graph`.
 #[derive(Debug, Clone, Args)]
-#[command(after_help = include_str!("graph/help.txt"))]
+#[command(after_help = "`meshctl check --help` explains the findings.")]
 pub struct Draw {
     /// A folder with one <service>.json for each service, from any repository; may be repeated [default: the project's
     /// catalogue, plus the pulled ones and those of the other owners in its running mesh]
@@ -32,9 +32,6 @@ pub struct Draw {
     /// The output format; --json is the same as json
     #[arg(long, value_enum, default_value_t = Shape::Text)]
     format: Shape,
-    /// Print the findings instead of a drawing; exits 1 if there is an error
-    #[arg(long)]
-    check: bool,
 }
 
 /// The output format of the graph.
@@ -50,28 +47,17 @@ pub enum Shape {
     Json,
 }
 
-/// The result of `graph --check`.
-#[derive(Debug, Serialize)]
-struct Report<'a> {
-    ok: bool,
-    services: usize,
-    #[serde(rename = "facts")]
-    events: usize,
-    cycles: &'a [model::Cycle],
-    findings: &'a [Finding],
-}
-
 /// A Mermaid or Graphviz drawing, which is always printed as text.
 struct Drawn(String);
 
 impl Draw {
-    /// Draws or checks the `--catalogue` folders, or else the project or mesh that the command line selects.
+    /// Draws the `--catalogue` folders, or else the project or mesh that the command line selects.
     ///
     /// # Errors
     /// When the catalogue cannot be read.
     pub async fn run(self, selection: &Selection, format: Format) -> anyhow::Result<Outcome> {
         if self.catalogue.is_empty() {
-            return self.draw_from(&Sources::find_with_others(selection, self.check).await?, format);
+            return self.draw_from(&Sources::find_with_others(selection, false).await?, format);
         }
         let mut named = Declarations::default();
         named.catalogue = Catalogue::load(&self.catalogue)?;
@@ -95,17 +81,6 @@ impl Draw {
         }
         let graph = Graph::new(catalogue);
         let findings = check::without_theirs(catalogue.clone(), roles, pulled);
-        if self.check {
-            let report = Report {
-                ok: !findings.iter().any(Finding::is_error),
-                services: catalogue.services.len(),
-                events: graph.events.len(),
-                cycles: &graph.cycles,
-                findings: &findings,
-            };
-            format.print(&report)?;
-            return Ok(Outcome::from_answer(report.ok));
-        }
         match self.format {
             Shape::Json => Format::Json.print(&GraphWithFindings { graph: &graph, findings: &findings })?,
             Shape::Text => format.print(&GraphWithFindings { graph: &graph, findings: &findings })?,
@@ -128,18 +103,6 @@ impl fmt::Display for GraphWithFindings<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}", self.graph)?;
         text::findings(f, self.findings)
-    }
-}
-
-impl fmt::Display for Report<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        text::cycles(f, self.cycles)?;
-        text::findings(f, self.findings)?;
-        let errors = self.findings.iter().filter(|finding| finding.is_error()).count();
-        match errors {
-            0 => write!(f, "{} services, {} events: sound", self.services, self.events),
-            errors => write!(f, "{} services, {} events: {errors} error(s)", self.services, self.events),
-        }
     }
 }
 

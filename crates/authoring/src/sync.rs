@@ -44,22 +44,22 @@ const LOCK_POLL_INTERVAL: Duration = Duration::from_millis(100);
 #[derive(Debug, Clone, Default, Args)]
 #[command(after_help = include_str!("sync/help.txt"))]
 pub struct SyncFiles {
-    /// Write nothing; exit 1 if a file differs from the code
-    #[arg(long)]
+    /// Whether nothing is written.
+    #[arg(skip)]
     check: bool,
     /// Use the services' existing binaries instead of building them
     #[arg(long)]
     no_build: bool,
     /// Release the schemas and samples of <domain>.<event> anew, from its code or its edited files; only for an event that
     /// was never deployed
-    #[arg(long, value_name = "EVENT", conflicts_with = "check")]
+    #[arg(long, value_name = "EVENT")]
     redraft: Vec<String>,
     /// Remove the files of a service that mesh.toml no longer lists, including its released schemas; may be repeated
-    #[arg(long, value_name = "SERVICE", conflicts_with = "check")]
+    #[arg(long, value_name = "SERVICE")]
     remove: Vec<String>,
     /// Give up the stored name of a subscriber, call, step, saga, cron schedule or operation, because it was never deployed or
     /// what replaces it does other work; may be repeated
-    #[arg(long, value_name = "SERVICE/NAME", conflicts_with = "check")]
+    #[arg(long, value_name = "SERVICE/NAME")]
     replace: Vec<String>,
     /// Whether an edit of a handler that is unsafe to deploy gets only a warning. The next `sync` still refuses it.
     #[arg(skip)]
@@ -81,15 +81,19 @@ pub struct Report {
 }
 
 impl SyncFiles {
-    /// Compares the files with the code, and updates them unless `--check` is given.
+    /// Updates the files from the code.
     ///
     /// # Errors
     /// When a service does not build, a file cannot be read, or the code contradicts a released schema.
     pub async fn run(self, selection: &Selection, format: Format) -> anyhow::Result<Outcome> {
         let project = selection.project()?.ok_or_else(no_project)?;
-        let report = self.of(&project).await?;
-        format.print(&report)?;
-        Ok(Outcome::from_answer(report.written || (report.changes.is_empty() && report.leftovers.is_empty())))
+        format.print(&self.of(&project).await?)?;
+        Ok(Outcome::Yes)
+    }
+
+    /// Compares the files with the code, and writes nothing.
+    pub async fn compare(project: &Project, no_build: bool) -> anyhow::Result<Report> {
+        Self { check: true, no_build, ..Self::default() }.of(project).await
     }
 
     /// The options of a sync that another command runs in passing, while the code is still being written.
@@ -212,6 +216,11 @@ pub fn no_project() -> anyhow::Error {
 }
 
 impl Report {
+    /// Whether the files matched the code.
+    pub fn is_current(&self) -> bool {
+        self.changes.is_empty() && self.leftovers.is_empty()
+    }
+
     /// The number of files that were changed, or that would be changed.
     pub fn changed(&self) -> usize {
         self.changes.len()

@@ -109,7 +109,7 @@ impl Selection {
     }
 
     /// Whether a flag or a variable names a NATS server. A state directory only says where a `dev` run would be.
-    pub(crate) fn names_a_server(&self) -> bool {
+    pub fn names_a_server(&self) -> bool {
         self.names.nats_url.is_some()
     }
 

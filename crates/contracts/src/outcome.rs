@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-/// An event's role in its flow. An effect names its compensating event, so that `meshctl graph --check` can verify that
+/// An event's role in its flow. An effect names its compensating event, so that `meshctl check` can verify that
 /// every failing path compensates the effects before it.
 ///
 /// [`Contract`](crate::Contract) has an example.

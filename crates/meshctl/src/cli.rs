@@ -18,6 +18,7 @@ use sandbox::network::{HOLDER_COMMAND, Holder};
 use sidecar::Relay;
 
 use crate::commands::capture::Capture;
+use crate::commands::check::Check;
 use crate::commands::demo::Demo;
 use crate::commands::dev::Dev;
 use crate::commands::digest::Digest;
@@ -51,6 +52,8 @@ enum Verb {
     New(New),
     /// Generate the schemas, the catalogue, the NATS declarations and the Helm values from the code
     Sync(SyncFiles),
+    /// Check the generated files, the contracts and, with a mesh, whether the project can be deployed; exits 1 if not
+    Check(Check),
     /// Bring a project of an earlier release up to date: its libraries and generated files
     Upgrade(Upgrade),
     /// Run the project on this machine: NATS, PostgreSQL and the services in mesh.toml
@@ -72,9 +75,9 @@ enum Verb {
     /// Run every distinct order of a flow's steps on the real handlers, and race flows against each other
     #[command(after_help = explore::AFTER_HELP)]
     Explore(Explore),
-    /// Draw or check the graph of events, publishers and subscribers
+    /// Draw the graph of events, publishers and subscribers
     Graph(Draw),
-    /// Pull, check, document and list event contracts
+    /// Pull, document and list event contracts
     #[command(subcommand)]
     Contracts(Contracts),
     /// Run one service and its sidecar, as the process of a Procfile, a systemd unit or a container
@@ -170,6 +173,9 @@ impl Cli {
             Verb::New(new) => Box::pin(async move { new.run(&selection, format).await }),
             Verb::Upgrade(upgrade) => Box::pin(async move { upgrade.run(&selection, format).await }),
             Verb::Sync(sync) => Box::pin(async move { sync.run(&selection, format).await }),
+            Verb::Check(check) => {
+                Box::pin(async move { check.run(&selection, shop::contracts::check_sources, format).await })
+            }
             Verb::Dev(dev) => Box::pin(async move {
                 dev.refuse_address(&selection)?;
                 dev.of_project(selection.project_dir()).run(selection.into_state_dir(), format).await
@@ -196,9 +202,7 @@ impl Cli {
             Verb::Explore(explore) => Box::pin(async move { explore.run(&selection, format, demo::capture_all).await }),
             Verb::Graph(draw) => Box::pin(async move { draw.run(&selection, format).await }),
             Verb::Contracts(Contracts::Pull(command)) => Box::pin(async move { command.run(&selection, format).await }),
-            Verb::Contracts(Contracts::Read(command)) => {
-                Box::pin(async move { command.run(&selection, shop::contracts::check_sources, format).await })
-            }
+            Verb::Contracts(Contracts::Read(command)) => Box::pin(async move { command.run(&selection, format).await }),
             Verb::Streams(streams) => {
                 Box::pin(async move { streams.run(&selection.resolve()?, selection.project()?.as_ref(), format).await })
             }

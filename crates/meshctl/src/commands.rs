@@ -1,6 +1,7 @@
 //! The subcommands of `meshctl`. Each module has one subcommand's arguments, implementation and output.
 
 pub(crate) mod capture;
+pub(crate) mod check;
 pub(crate) mod dead;
 pub(crate) mod demo;
 mod demo_run;

@@ -30,7 +30,7 @@ impl Site {
         let project = Project::new("oscar").env("CARGO", "false").env("MESH_NATS_URL", nats.url());
         project.copy_from("examples/oscar").await;
         project.replace("requirements.txt", "../../libraries", checkout("libraries").to_str().unwrap());
-        project.expect(0, "sync --check").await;
+        project.expect(0, "check --only generated").await;
         let accept = "    tx.publish(OrderAccepted(";
         let stock = "    stock = locked_order(event.number).lines.get().stockrecord";
         project.replace("shop/mesh.py", accept, &format!("{stock}\n    print({WEEKS_LEFT})\n{accept}"));

@@ -123,6 +123,18 @@ impl Streams {
     }
 }
 
+/// The report of `streams plan`, for the project or for the part of it that one service deploys.
+pub async fn plan_deployment(
+    target: &Target,
+    project: &Project,
+    for_service: Option<String>,
+) -> anyhow::Result<install::Report> {
+    let owner = Owner { for_service, ..Owner::default() };
+    let (broker, submission, _) = owner.open(&Folders::default(), target, Some(project), false).await?;
+    let gate = Gate::Enforced { overrides: &[], takes_rollback: false };
+    Request { submission: &submission, take_over: false, gate }.plan(&broker).await
+}
+
 async fn retain(target: &Target, format: Format) -> anyhow::Result<Outcome> {
     format.print(&crate::retention::retain(&Broker::connect(target, OPERATOR).await?).await?)?;
     Ok(Outcome::Yes)

@@ -244,7 +244,8 @@ impl Report {
         Ok(applied)
     }
 
-    pub(crate) fn is_refused(&self) -> bool {
+    /// Whether `apply` refuses the declarations.
+    pub fn is_refused(&self) -> bool {
         self.plan.refused().next().is_some() || self.gate.as_ref().is_some_and(Answer::refuses)
     }
 

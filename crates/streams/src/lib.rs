@@ -43,8 +43,8 @@ use serde::Serialize;
 use serde_json::Value;
 
 pub use accept_gap::AcceptGap;
-pub use command::Streams;
-pub use install::{Stored, compare, install};
+pub use command::{Streams, plan_deployment};
+pub use install::{Report, Stored, compare, install};
 pub use plan::{Action, AssetKind, AssetPlan, Live, Plan};
 use rewind::Rewind;
 pub use rules::Verdict;

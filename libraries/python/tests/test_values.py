@@ -78,7 +78,7 @@ def test_ordinary_types_read_back_equal_keep_their_marks_and_have_contracts_for_
     assert (synced.returncode, synced.stderr) == (0, "")
     listed = json.loads((tmp_path / "contracts/personal.json").read_text())["fields"]
     assert sorted(listed) == sorted(name for it in cases for name in it.marked)
-    assert meshctl(tmp_path, "contracts check").returncode == 0
+    assert meshctl(tmp_path, "check --only contracts").returncode == 0
 
     refused = set()
     for case in cases:
@@ -96,7 +96,7 @@ def test_ordinary_types_read_back_equal_keep_their_marks_and_have_contracts_for_
             refused.add(f"{name}/v1/samples/bad{index}.json")
             with pytest.raises(ValidationError):
                 event.model_validate_json(text)
-    findings = json.loads(meshctl(tmp_path, "contracts check --json").stdout)["findings"]
+    findings = json.loads(meshctl(tmp_path, "check --only contracts --json").stdout)["contracts"]["findings"]
     assert {it["subject"] for it in findings if it["rule"] == "sample-invalid"} == refused
 
 
@@ -228,4 +228,4 @@ def test_a_project_of_0_2_0_keeps_its_contracts_and_gets_warnings_where_a_new_on
     ]:
         assert field in refusal.stderr and field in warning.stderr
     assert json.loads((tmp_path / "contracts/personal.json").read_text())["fields"] == ["phone", "size"]
-    assert meshctl(tmp_path, "contracts check").returncode == 0
+    assert meshctl(tmp_path, "check --only contracts").returncode == 0

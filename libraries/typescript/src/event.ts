@@ -126,7 +126,7 @@ export class EventType<Name extends string, Schema extends z.ZodObject> implemen
  * - JavaScript reads integers exactly only up to `Number.MAX_SAFE_INTEGER`, so send a larger integer as a string.
  *
  * Describe the event and each field, and avoid floats.
- * `meshctl contracts check` warns of a missing description, and fails on a float.
+ * `meshctl check` warns of a missing description, and fails on a float.
  */
 export function event<Name extends string, Schema extends z.ZodObject>(
   name: Name,

@@ -210,7 +210,7 @@ await test("marks, routes and a flow's deadline reach the contracts", (t) => {
   const steps = [{ after: "shop.held", expect: ["shop.refunded"], within_seconds: 172_800, owner: "shop" }];
   const flow = { name: "order", entry: "shop.held", terminal: ["shop.refunded"], steps };
   assert.deepEqual(JSON.parse(project.read("contracts/flows.json")), [flow]);
-  assert.equal(project.meshctl("contracts check").stdout, "3 events of 1 services: may be released\n");
+  assert.match(project.meshctl("check --only contracts").stdout, /==\n3 events of 1 services: may be released\n/);
 
   assert.throws(() => event("done", about, { key: "id", end: true, rests: true }), /remove `rests`/);
 });

@@ -57,7 +57,7 @@ await test("ordinary types read back equal, keep their marks, and have contracts
   assert.deepEqual([status, stderr], [0, ""]);
   const listed = JSON.parse(project.read("contracts/personal.json")) as { fields: string[] };
   assert.deepEqual(listed.fields.toSorted(), cases.flatMap(({ marked = [] }) => marked).sort());
-  assert.equal(project.meshctl("contracts check").status, 0);
+  assert.equal(project.meshctl("check --only contracts").status, 0);
 
   const refused: string[] = [];
   for (const { type, good, bad, declared, samples } of cases) {
@@ -75,8 +75,9 @@ await test("ordinary types read back equal, keep their marks, and have contracts
       refused.push(`${declared.name}/v1/samples/bad${index}.json`);
     }
   }
-  const report = JSON.parse(project.meshctl("contracts check --json").stdout) as { findings: Record<string, string>[] };
-  const invalid = report.findings.filter(({ rule }) => rule === "sample-invalid").map(({ subject }) => subject);
+  const { stdout } = project.meshctl("check --only contracts --json");
+  const { findings } = (JSON.parse(stdout) as { contracts: { findings: Record<string, string>[] } }).contracts;
+  const invalid = findings.filter(({ rule }) => rule === "sample-invalid").map(({ subject }) => subject);
   assert.deepEqual(new Set(invalid), new Set(refused));
 });
 
@@ -146,5 +147,5 @@ await test("a project of 0.2.0 keeps its contracts and gets warnings, where a ne
       assert.ok(stderr.includes(field), stderr);
     }
   }
-  assert.equal(project.meshctl("contracts check").status, 0);
+  assert.equal(project.meshctl("check --only contracts").status, 0);
 });

@@ -31,7 +31,7 @@ async fn gateway() -> String {
 async fn a_subscription_is_billed_shown_with_masked_state_and_replayed() {
     let project = Project::at(env!("CARGO_MANIFEST_DIR"));
     let dev = Dev::new(&project.env("CHARGES_GATEWAY", gateway().await).env("NO_PROXY", "127.0.0.1"));
-    for line in ["sync --check --no-build", "contracts check", "graph --check", "dev --detach --no-build"] {
+    for line in ["check --no-build", "dev --detach --no-build"] {
         dev.expect(0, line).await;
     }
     let reply =

@@ -57,7 +57,7 @@ async fn record_sidecars(checkout: &Path, folder: &Path) -> Result<()> {
 pub(super) async fn check_sidecars(release: &Path) -> Result<()> {
     let files = unpack(&release.join(SIDECARS)).await?;
     let meshctl = |line| meshctl_in(MESHCTL.as_ref(), &files.path().join(PROJECT), line);
-    for line in ["contracts check", "sync", "contracts check"] {
+    for line in ["check --only contracts", "sync", "check --only contracts"] {
         output(&mut meshctl(line)).await?;
     }
     ensure_includes(&serde_json::from_str(&output(&mut meshctl("graph --json")).await?)?, &files.path().join(GRAPH))

@@ -51,7 +51,7 @@ pub(super) async fn check(release: &Path) -> Result<()> {
     let folder = unpack(&release.join(TEAMS)).await?;
     let (files, project) = (folder.path(), folder.path().join(PROJECT));
     let meshctl = |line| meshctl_in(MESHCTL.as_ref(), &project, line);
-    for line in ["contracts check", "sync"] {
+    for line in ["check --only contracts", "sync"] {
         output(&mut meshctl(line)).await?;
     }
     ensure_includes(&serde_json::from_str(&output(&mut meshctl("contracts docs --json")).await?)?, &files.join(DOCS))?;

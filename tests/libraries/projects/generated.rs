@@ -31,7 +31,7 @@ async fn trip(language: Language) -> Project {
 async fn sync_and_extend(project: &Project) {
     let synced = project.expect(0, "sync").await;
     assert!(!(synced.out + &synced.err).contains("warning"));
-    for line in ["contracts check"].into_iter().chain(ADDITIONS) {
+    for line in ["check --only contracts"].into_iter().chain(ADDITIONS) {
         project.expect(0, line).await;
     }
 }

@@ -205,7 +205,7 @@ async fn the_bridge_publishes_each_plain_message_once_and_in_order_across_a_kill
     project.write("build.sh", "");
     project.write(".venv/bin/python", "#!/bin/sh\nexec python3 \"$@\"\n");
     succeeds(&project, &project.root, "chmod +x .venv/bin/python").await;
-    project.expect(0, "sync --check").await;
+    project.expect(0, "check --only generated").await;
     let (_mesh, postgres) = project.start_servers("parcels").await;
     project.expect(0, "streams apply").await;
 

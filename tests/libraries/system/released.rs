@@ -57,7 +57,7 @@ async fn the_contracts_and_consumers_of_earlier_libraries_are_still_read() {
         for language in ["python", "typescript"] {
             // The `sync` of some releases left schemas unlocked.
             project.expect(0, &format!("contracts schemas --lock --dir {language}/contracts")).await;
-            project.expect(0, &format!("contracts check --dir {language}/contracts")).await;
+            project.expect(0, &format!("check --dir {language}/contracts")).await;
             let mut declaration = Declaration::load(&checkout("nats")).unwrap();
             declaration.add(&project.root.join(language).join("nats")).unwrap();
             assert!(declaration.consumers.contains_key("probe"), "{}", archive.display());

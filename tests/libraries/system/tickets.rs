@@ -110,8 +110,7 @@ async fn the_generated_files_are_current(tickets: &Tickets) {
         let compare = format!("diff -r {folder} '{}'", checkout(EXAMPLE).join(folder).display());
         succeeds(project, &project.root, &compare).await;
     }
-    project.expect(0, "contracts check").await;
-    project.expect(0, "graph --check").await;
+    project.expect(0, "check --only contracts").await;
 }
 
 /// Takes 7 of the club's 10 seats.

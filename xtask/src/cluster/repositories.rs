@@ -44,7 +44,7 @@ pub(super) async fn write_reports(shell: &Shell) -> anyhow::Result<()> {
     fs::write(folder.join("reports.sql"), "create table if not exists trip (trip_id uuid, traveller text);\n")?;
     // The stream may already hold trips, and the team counts those too.
     shell.run(r#"sed -i '1a "deliver_policy": "all",' reports/nats/consumers/reports.json"#).await?;
-    shell.run("cd reports; meshctl sync; meshctl contracts check").await?;
+    shell.run("cd reports; meshctl sync; meshctl check --only contracts").await?;
 
     let image = with_project(&shell.state, "reports")?;
     image.add_installed(&install::node().await?, "bin/node")?;

@@ -1,4 +1,4 @@
-//! Finds the errors of `contracts check` that can still be corrected, because their files are not locked yet.
+//! Finds the errors of `meshctl check` that can still be corrected, because their files are not locked yet.
 
 use cli_base::clock;
 use project::contracts::files::ContractFiles;

@@ -17,6 +17,7 @@ mod requirement;
 mod settings;
 mod sources;
 mod step;
+mod workflows;
 
 use std::fmt;
 use std::io::{self, IsTerminal};

@@ -14,7 +14,7 @@ use crate::contracts::check::{self, references};
 use crate::contracts::waiver;
 use crate::graph::Finding;
 
-/// Applies the rules of `contracts check` to the events of the services that have a hand-written `subscribers.toml`.
+/// Applies the rules of `meshctl check` to the events of the services that have a hand-written `subscribers.toml`.
 pub(super) fn check_hand_written(
     plan: &Plan,
     project: &Project,

@@ -2,7 +2,7 @@
 //!
 //! An event is a draft, whose files are regenerated from the code, until a subscriber, operation or timer declares that it
 //! publishes the event. From then on a stream may hold it, so its files are locked. That includes a schema that fails
-//! `contracts check`, because it can be deployed all the same.
+//! `meshctl check`, because it can be deployed all the same.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -86,7 +86,7 @@ fn enter(plan: &Plan, root: &Path, lock: &mut Lock, name: String) -> anyhow::Res
     Ok(())
 }
 
-/// Locks the files of the published major versions. Returns a warning for each one with a new file that fails `contracts check`.
+/// Locks the files of the published major versions. Returns a warning for each one with a new file that fails `meshctl check`.
 pub(super) fn lock(
     plan: &mut Plan,
     project: &Project,
@@ -117,7 +117,7 @@ pub(super) fn lock(
                 String::new()
             };
             let (file, problem) = (&first.subject, &first.detail);
-            warnings.push(format!("warning: `meshctl contracts check` refuses {file}: {problem}{more}{remedy}"));
+            warnings.push(format!("warning: `meshctl check` refuses {file}: {problem}{more}{remedy}"));
         }
     }
     if lock != contracts.locked {

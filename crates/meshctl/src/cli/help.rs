@@ -7,7 +7,10 @@ use project::Project;
 const SHOP: &str = "Shop";
 
 const GROUPS: [(&str, &[&str]); 5] = [
-    ("Build", &["init", "new", "sync", "dev", "demo", "graph", "contracts", "explore", "upgrade", "completions"]),
+    (
+        "Build",
+        &["init", "new", "sync", "check", "dev", "demo", "graph", "contracts", "explore", "upgrade", "completions"],
+    ),
     ("Debug", &["doctor", "flows", "observer", "capture", "replay"]),
     ("Repair", &["dead", "outbox", "subscribers", "reconcile", "erase"]),
     ("Deploy", &["streams", "retire", "nats", "secrets", "run", "digest", "sidecar"]),

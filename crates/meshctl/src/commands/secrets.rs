@@ -64,7 +64,7 @@ pub(crate) enum Verb {
     /// Run it again for a new service or bucket.
     ///
     /// Give the team PROJECT-read-only.nk and ca.crt from the folder, for MESH_NATS_CREDS and MESH_NATS_CA. That key serves
-    /// `contracts pull`, `contracts check`, `graph` and `streams plan`. It sees declarations and the stream's subjects,
+    /// `contracts pull`, `check`, `graph` and `streams plan`. It sees declarations and the stream's subjects,
     /// which name the types of events but not their keys. It reads no event. With separate accounts, it can change nothing.
     /// Since it sees no heartbeats, its `streams plan` assumes that old replicas run for an hour after a deployment.
     ///

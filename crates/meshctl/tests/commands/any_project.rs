@@ -16,9 +16,9 @@ async fn commands_print_the_same_from_any_folder_as_in_the_project() {
     let world = World::new(&OPERATOR).await;
     let mut in_project = Vec::new();
     let lines = [
-        "graph --check",
+        "check --only contracts",
         "graph --format mermaid",
-        "contracts check",
+        "graph",
         "contracts schemas",
         "contracts docs",
         "contracts docs --asyncapi",
@@ -34,7 +34,7 @@ async fn commands_print_the_same_from_any_folder_as_in_the_project() {
         assert_eq!((&ran.out, ran.err.as_str(), expected.err.as_str()), (&expected.out, "", ""), "{line}");
         assert!(!ran.out.contains("payments"), "{line}: {}", ran.out);
     }
-    assert!(in_project[0].out.ends_with("3 services, 7 events: sound\n"), "{:?}", in_project[0]);
+    assert!(in_project[0].out.ends_with("7 events of 3 services: may be released\n\npassed\n"), "{:?}", in_project[0]);
     let asyncapi: Value = serde_json::from_str(&in_project[5].out).unwrap();
     assert_eq!((&asyncapi["info"]["title"], asyncapi["channels"].as_object().unwrap().len()), (&json!("travel"), 7));
     let users: Value = serde_json::from_str(&in_project[6].out).unwrap();
@@ -55,10 +55,8 @@ async fn in_a_project_checks_use_its_files_and_not_the_installed_ones() {
     world.edit("travel/contracts/catalogue/flights.json", |entry| {
         entry["reactions"][1]["on"] = json!("hotels.hotel_ful");
     });
-    for line in ["graph --check", "contracts check"] {
-        assert!(world.expect(1, "travel", line).await.out.contains("hotels.hotel_ful,"));
-        world.expect(0, "elsewhere", line).await;
-    }
+    assert!(world.expect(1, "travel", "check --only contracts").await.out.contains("hotels.hotel_ful,"));
+    world.expect(0, "elsewhere", "check").await;
     assert_eq!(world.json(1, "travel", "streams diff").await["declarations"], "outdated");
     assert!(world.expect(1, "travel", "doctor").await.out.contains("those of travel have changed since"));
 }
@@ -66,7 +64,7 @@ async fn in_a_project_checks_use_its_files_and_not_the_installed_ones() {
 #[tokio::test]
 async fn without_a_project_or_mesh_the_shop_is_used_with_a_notice() {
     let world = World::new(&OPERATOR).await;
-    for line in ["graph --check", "contracts check", "nats permissions --check", "contracts docs --asyncapi"] {
+    for line in ["graph", "check", "nats permissions --check", "contracts docs --asyncapi"] {
         let ran = run(world.command("elsewhere", line)).await;
         assert!(
             ran.code == 0 && ran.err.lines().count() == 1 && ran.err.contains("using the shop's"),

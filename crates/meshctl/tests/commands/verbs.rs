@@ -268,16 +268,13 @@ async fn the_loyalty_example_is_compatible_with_the_shop() {
     }
 
     let events = path("events");
-    let (code, gate) = caller.run(&["contracts", "check", "--dir", &contracts, "--dir", &events]).await;
-    assert_eq!((code, &gate["ok"], &gate["services"]), (0, &json!(true), &json!(5)), "{gate}");
-    let check = ["graph", "--check", "--catalogue", &contracts, "--catalogue", &events];
-    let (code, graph) = caller.run(&check).await;
-    assert_eq!((code, &graph["ok"], &graph["services"]), (0, &json!(true), &json!(5)), "{graph}");
+    let (code, gate) = caller.run(&["check", "--dir", &contracts, "--dir", &events]).await;
+    assert_eq!((code, &gate["ok"], &gate["contracts"]["services"]), (0, &json!(true), &json!(5)), "{gate}");
 }
 
 /// Each mistake that a team can make is found in the combined graph, by the matching rule.
 #[tokio::test]
-async fn graph_check_finds_each_planted_mistake() {
+async fn the_graph_shows_each_planted_mistake() {
     let caller = Caller { url: "nats://127.0.0.1:1".to_owned(), creds: None };
     let events = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../events");
     let event =
@@ -299,38 +296,35 @@ async fn graph_check_finds_each_planted_mistake() {
         let folder = tempfile::tempdir().unwrap();
         std::fs::write(folder.path().join("gifts.json"), entry.to_string()).unwrap();
         let folder = folder.path().to_str().unwrap().to_owned();
-        let check = ["graph", "--check", "--catalogue", &folder, "--catalogue", events.to_str().unwrap()];
-        let (code, found) = caller.run(&check).await;
-        let rules: Vec<&str> =
-            found["findings"].as_array().unwrap().iter().map(|finding| finding["rule"].as_str().unwrap()).collect();
+        let (_, graph) = caller.run(&["graph", "--catalogue", &folder, "--catalogue", events.to_str().unwrap()]).await;
+        let found = graph["findings"].as_array().unwrap().iter().find(|finding| finding["rule"] == rule);
         // An event without a subscriber may be for other teams.
-        let expected = i32::from(rule != "unheard-fact");
-        assert_eq!((code, rules.contains(&rule)), (expected, true), "{rule}: {rules:?}");
+        let expected = if rule == "unheard-fact" { "warning" } else { "error" };
+        assert_eq!(found.map(|finding| &finding["severity"]), Some(&json!(expected)), "{rule}: {graph}");
     }
 }
 
 #[tokio::test]
 async fn the_contracts_and_their_graph_are_sound_and_need_no_mesh() {
     let caller = Caller { url: "nats://127.0.0.1:1".to_owned(), creds: None };
-    let (code, graph) = Caller::without_mesh(&["graph", "--check"]).await;
-    assert_eq!((code, &graph["ok"]), (0, &json!(true)));
+    let (_, graph) = Caller::without_mesh(&["graph"]).await;
     assert_eq!(graph["cycles"][0]["ended_by"][0]["at_most_per_key"], 1);
     let (code, drawn) = caller.run(&["graph"]).await;
     assert_eq!((code, drawn["facts"].as_array().unwrap().len()), (0, events::all().len()));
     assert_eq!(caller.code(&["graph", "--format", "mermaid"]).await, 0);
-    let (code, gate) = Caller::without_mesh(&["contracts", "check"]).await;
+    let (code, gate) = Caller::without_mesh(&["check", "--only", "contracts"]).await;
     assert_eq!((code, &gate["ok"]), (0, &json!(true)), "{gate}");
     assert_eq!(caller.code(&["contracts", "docs"]).await, 0);
     let (code, schema) = caller.run(&["contracts", "schemas", "payments.refund_issued"]).await;
     assert_eq!((code, &schema["title"]), (0, &json!("RefundIssued")));
     assert_eq!(caller.code(&["contracts", "schemas", "payments.nothing"]).await, 1);
     assert_eq!(caller.code(&["graph", "--catalogue", "/nonexistent"]).await, 2);
-    assert_eq!(caller.code(&["contracts", "check", "--dir", "/nonexistent"]).await, 2);
+    assert_eq!(caller.code(&["check", "--dir", "/nonexistent"]).await, 2);
     // Without the other catalogues, the service consumes undeclared events.
     let alone = tempfile::tempdir().unwrap();
     std::fs::write(alone.path().join("orders.json"), include_str!("../../../../events/catalogue/orders.json")).unwrap();
-    let (code, found) = caller.run(&["graph", "--check", "--catalogue", alone.path().to_str().unwrap()]).await;
+    let (_, found) = caller.run(&["graph", "--catalogue", alone.path().to_str().unwrap()]).await;
     let rules: Vec<&str> =
         found["findings"].as_array().unwrap().iter().map(|finding| finding["rule"].as_str().unwrap()).collect();
-    assert_eq!((code, rules.contains(&"unknown-fact")), (1, true), "{rules:?}");
+    assert!(rules.contains(&"unknown-fact"), "{rules:?}");
 }

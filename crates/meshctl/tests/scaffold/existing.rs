@@ -36,7 +36,7 @@ async fn adopt(application: &Project, service: &str, check: &str) -> String {
     shell(application, check).await;
     let printed = application.expect(0, &format!("init . --service {service}")).await.out;
     assert!(printed.contains("  meshctl sync\n\nThese steps are left"), "{printed}");
-    application.expect(0, "sync --check").await;
+    application.expect(0, "check --only generated").await;
     shell(application, check).await;
 
     // A clone in another folder can install it.

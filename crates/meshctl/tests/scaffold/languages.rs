@@ -28,8 +28,7 @@ fn services_in_three_languages_consume_each_others_events() {
     project.run(0, "meshctl sync");
     let demo = project.run(0, "meshctl demo");
     assert!(demo.contains("3 of 3 flows finished") && demo.contains("take-note, because of TripConfirmed"), "{demo}");
-    project.run(0, "meshctl sync --check");
-    project.run(0, "meshctl contracts check");
+    project.run(0, "meshctl check");
 
     another_projects_event_keeps_its_field_names(&project);
 

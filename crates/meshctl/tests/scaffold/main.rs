@@ -190,8 +190,7 @@ fn the_example_works_unchanged(travel: &Generated) {
         demo["requests"].as_array().unwrap().iter().map(|sent| &sent["timeline"]["state"]).collect();
     assert_eq!(states, ["completed", "cancelled"]);
     // `init` builds nothing: it uses `templates/travel/described.json`, the recorded `describe` output of its services.
-    travel.run(0, "meshctl sync --check --no-build");
-    travel.run(0, "meshctl contracts check");
+    travel.run(0, "meshctl check --no-build");
     let explored = travel.run(0, "meshctl explore --races --no-build");
     assert_eq!(explored.matches("which is all; failed: 0;").count(), 3, "{explored}");
 }
@@ -241,10 +240,10 @@ fn grow(travel: &Generated) {
     travel.replace_first(handler, "publishes![]", "publishes![events::TicketIssued]");
     let publish = "tx.publish(&events::TicketIssued { trip_id: received.event.trip_id })?;\nOk(Handled::Effect)";
     travel.replace_first(handler, "Ok(Handled::Effect)", publish);
-    assert!(travel.run(1, "meshctl sync --check").contains("differs contracts/catalogue/trips.json"));
+    assert!(travel.run(1, "meshctl check --only generated").contains("differs contracts/catalogue/trips.json"));
     travel.run(0, "meshctl sync --no-build");
     // The check passes although the new event has no subscriber.
-    travel.run(0, "meshctl graph --check");
+    travel.run(0, "meshctl check --only contracts");
     // With the second saga and its deadline, the whole search takes over a minute.
     travel.replace_first("services/trips/src/tests.rs", "explore(&[", r#"explore(&["--budget", "100", "#);
     let tests = travel.run(0, "cargo test");

@@ -145,7 +145,7 @@ pub struct Graph {
     pub events: Vec<GraphEvent>,
     /// One for each subscriber.
     pub edges: Vec<GraphEdge>,
-    /// The findings of `meshctl graph --check`.
+    /// The findings of `meshctl check`.
     pub findings: Vec<Finding>,
 }
 

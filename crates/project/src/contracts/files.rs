@@ -79,7 +79,7 @@ impl ContractFiles {
     /// Reads a project's contracts, which may not exist yet.
     pub fn read(name: &str, folder: &Path) -> anyhow::Result<Self> {
         json::refuse_misnamed(folder, &["catalogue", "schemas", "waivers", FLOWS, PERSONAL])?;
-        // Only the title is needed, so a broken file is left for `sync --check` to report.
+        // Only the title is needed, so a broken file is left for `meshctl check` to report.
         let file = folder.join("asyncapi.json");
         let asyncapi: Value = read_limited(&file).and_then(|bytes| json::parse(&bytes, &file)).unwrap_or_default();
         let title = asyncapi["info"]["title"].as_str().unwrap_or(name).to_owned();

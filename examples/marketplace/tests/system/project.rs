@@ -7,9 +7,7 @@ use crate::dev::Market;
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn the_tools_name_the_open_part_and_its_orders_replay() {
     let market = Market::start().await;
-    for line in ["sync --check --no-build", "contracts check", "graph --check"] {
-        market.dev.expect(0, line).await;
-    }
+    market.dev.expect(0, "check --no-build").await;
     let orders =
         [one_of_three_reversals_is_a_dead_letter(&market).await, one_of_three_payouts_is_retried(&market).await];
     let cancelled = two_sellers_and_a_cancellation(&market).await;

@@ -30,9 +30,7 @@ async fn the_tools_see_every_service_and_the_one_in_python_survives_kills() {
     let gateway = Gateway::start().await;
     let dev = start(&gateway).await;
     let bookings = Bookings(dev.url("bookings", ""));
-    for line in ["sync --check --no-build", "contracts check"] {
-        dev.expect(0, line).await;
-    }
+    dev.expect(0, "check --no-build").await;
     let waiting = Uuid::from_u128(100);
     bookings.book(waiting, HELD).await;
     gateway.until(waiting, |account| account.requests > 0).await;

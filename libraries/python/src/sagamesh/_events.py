@@ -66,7 +66,7 @@ class Event(Model):
     - Use `AwareDatetime` for a time, and derive a nested object from `Model`.
 
     Give the event a docstring and each field a description, and use `int` or `Decimal` in place of `float`.
-    `meshctl contracts check` warns of a missing description, and fails on a float.
+    `meshctl check` warns of a missing description, and fails on a float.
     """
 
     model_config = ConfigDict(frozen=True)

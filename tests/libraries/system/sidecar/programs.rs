@@ -51,9 +51,7 @@ fn use_cached_packages(project: &Project) {
 /// Starts the example under `meshctl dev`.
 async fn start() -> Dev {
     let project = example().await;
-    for line in ["sync --check", "contracts check", "graph --check"] {
-        project.expect(0, line).await;
-    }
+    project.expect(0, "check").await;
     use_cached_packages(&project);
     for (service, ..) in SERVICES {
         project.replace(&format!("nats/consumers/{service}.json"), "30000000000", "10000000000");
@@ -201,7 +199,7 @@ async fn sync_follows_the_subscribers_file() {
 
     let copy = project.root.join("apps/notes/event-schemas/orders_order_created_v1.json");
     project.replace("apps/notes/subscribers.toml", "event = \"notes.note_requested", "event = \"orders.order_created");
-    project.expect(1, "sync --check").await;
+    project.expect(1, "check --only generated").await;
     project.expect(0, "sync --replace notes/take-note").await;
     assert!(copy.exists() && !read("nats/consumers/notes.json").contains("note_requested"));
     project.replace("apps/notes/subscribers.toml", "orders.order_created", "orders.order_cancelled");

@@ -93,11 +93,11 @@ async fn dev_reloads_changed_code_and_outlives_broken_code() {
     let pool = dev.database("clock").await;
     execute(&pool, r#"select mesh.publish('clock.ticked.v1', 'a', '{"id": "a"}'::jsonb, emitter => 'tick')"#).await;
     until(&pool, "select count(*) from mesh.inbox", 1).await;
-    dev.expect(0, "sync --check").await;
+    dev.expect(0, "check --only generated").await;
     dev.replace("clock.py", "\"listen\"", "\"renamed\"");
     dev.until_logged("clock/listen is retired", 1).await;
     dev.until_logged("`meshctl sync --replace clock/listen`", 1).await;
-    dev.expect(1, "sync --check").await;
+    dev.expect(1, "check --only generated").await;
     dev.shutdown().await;
 }
 

@@ -13,7 +13,7 @@ use crate::graph::Finding;
 
 const RULE: &str = "unsynced";
 
-/// Builds nothing, so only `sync --check` notices a change to the code of a Rust service.
+/// Builds nothing, so only the check of the generated files notices a change to the code of a Rust service.
 pub(crate) fn check(project: &Project, catalogue: &Catalogue) -> anyhow::Result<Vec<Finding>> {
     let mut findings = Vec::new();
     let roles = project.roles()?;

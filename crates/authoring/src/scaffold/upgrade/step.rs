@@ -6,7 +6,7 @@ use clap::ValueEnum;
 use serde::Serialize;
 
 use super::draft::Draft;
-use super::{crates, files, packages, settings};
+use super::{crates, files, packages, settings, workflows};
 
 /// The steps, in the order in which they run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum, Serialize)]
@@ -20,6 +20,8 @@ pub(super) enum Step {
     IgnoreFiles,
     /// The variables of `env` in mesh.toml, which a deployment no longer gets
     Env,
+    /// The commands that `meshctl check` replaces, in the files of your CI
+    Workflows,
 }
 
 impl Step {
@@ -30,6 +32,7 @@ impl Step {
             Self::BuildFiles => files::build_files(draft),
             Self::IgnoreFiles => files::ignore_files(draft),
             Self::Env => settings::env(draft),
+            Self::Workflows => workflows::upgrade(draft),
         }
     }
 
@@ -49,6 +52,9 @@ impl Step {
                  Replace any secret that is already in a commit or an image."
             }
             Self::Env => "A deployment gets no variable from `env` in mesh.toml.",
+            Self::Workflows => {
+                "Each line checks what it has checked before, and its output changes. One `meshctl check` can replace them all."
+            }
         }
     }
 }

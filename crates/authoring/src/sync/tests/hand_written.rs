@@ -1,4 +1,4 @@
-//! Tests `sync` and `contracts check` on a service whose schemas and `subscribers.toml` are written by hand.
+//! Tests `sync` and `check` on a service whose schemas and `subscribers.toml` are written by hand.
 
 use project::contracts::files::ContractFiles;
 

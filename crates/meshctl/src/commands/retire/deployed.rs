@@ -42,7 +42,7 @@ impl Deployed {
         names.filter(|name| !self.registry.knows_subscribers(name)).collect()
     }
 
-    /// The errors of `graph --check` that these contracts would add, such as a failure that nobody handles any more.
+    /// The errors in the graph that these contracts would add, such as a failure that nobody handles any more.
     pub(super) fn new_errors(&self, after: &[ContractFiles]) -> anyhow::Result<BTreeSet<String>> {
         let errors = |contracts| -> anyhow::Result<BTreeSet<String>> {
             let Declarations { catalogue, roles, .. } = Declarations::of(contracts)?;

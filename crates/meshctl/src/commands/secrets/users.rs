@@ -97,7 +97,7 @@ pub(super) fn read_only_name(project: &str) -> String {
     format!("{}-{READ_ONLY}", project.to_lowercase()).trim_start_matches(['-', '_']).to_owned()
 }
 
-/// The user of a team's laptops and CI, for `contracts pull`, `contracts check` and `streams plan`.
+/// The user of a team's laptops and CI, for `contracts pull`, `check` and `streams plan`.
 fn read_only_user(project: &Project, declaration: &Declaration) -> User {
     let mut requests = reads(declaration.stream_name());
     requests.extend(declaration.side_streams.keys().map(|stream| format!("STREAM.INFO.{stream}")));

@@ -49,6 +49,26 @@ async fn a_dropped_version_is_refused_until_its_own_hash_overrides_that() {
 }
 
 #[tokio::test]
+async fn check_fails_for_a_deployment_that_would_be_refused_and_changes_nothing() {
+    let world = deployed().await;
+    let broker = operator(&world).await;
+    let before = store::read(&broker).await.unwrap();
+    let check = "check --only contracts,deployment";
+    assert!(world.expect(0, "travel", check).await.out.ends_with("\npassed\n"));
+
+    // Contracts that fit together can still be unsafe to deploy.
+    world.edit(MAILER, |entry| entry["reactions"][0]["subscriber"] = json!("mail-ticket"));
+    let refusal = world.expect(1, "mailer", check).await.out;
+    has(&refusal, "mailer/send-ticket");
+    assert!(refusal.ends_with("\nfailed: the deployment\n"), "{refusal}");
+    assert_eq!(store::read(&broker).await.unwrap(), before);
+
+    let report = world.json(0, "elsewhere", "check").await;
+    assert_eq!(each(&report["unchecked"], "part"), ["generated", "deployment"]);
+    has(&world.expect(2, "elsewhere", check).await.err, "cannot check the deployment");
+}
+
+#[tokio::test]
 async fn each_kind_of_harm_is_refused_except_in_a_private_mesh() {
     let world = deployed().await;
     for (file, pointer, value, expected) in [
@@ -169,7 +189,7 @@ async fn the_needs_of_old_replicas_count_until_they_are_gone() {
 #[tokio::test]
 async fn a_project_is_checked_against_its_releases_with_a_deploy_key() {
     let (world, key) = with_release().await;
-    let check = format!("contracts check --nats-url {} {key}", world.nats.url());
+    let check = format!("check --only contracts --nats-url {} {key}", world.nats.url());
     has(&world.expect(0, "travel", &check).await.out, "7 events of 3 services");
     world.edit("travel/nats/consumers/trips.json", |config| config["description"] = json!("new"));
     let plan = world.json(0, "travel", "streams plan").await;
@@ -185,7 +205,7 @@ async fn a_project_is_checked_against_its_releases_with_a_deploy_key() {
     fs::copy(world.path(TRIPS), world.path(entry)).unwrap();
     world.edit(entry, |entry| entry["needs"] = json!({ "hotels.hotel_booked.v1": "needs/absent.json" }));
     assert_eq!(world.json(0, "job", &format!("{JOB} {key}")).await["gate"]["unchecked"], json!(["trips"]));
-    let findings = world.json(1, "elsewhere", "contracts check").await["findings"].take();
+    let findings = world.json(1, "elsewhere", "check").await["contracts"]["findings"].take();
     let rules = each(&findings, "rule");
     assert!(rules.contains(&"unchecked") && !rules.contains(&"need") && !rules.contains(&"no-schema"), "{findings:#}");
 }
@@ -218,7 +238,7 @@ async fn a_deployment_that_the_server_rejects_is_not_left_on_record() {
 #[tokio::test]
 async fn a_check_fails_if_it_cannot_read_the_mesh_that_was_named() {
     let world = World::new(&["mesh.ctl.>"]).await;
-    let lines = ["contracts check", "graph --check", "streams plan"];
+    let lines = ["check --only contracts", "check --only deployment", "streams plan"];
     for line in lines {
         has(&world.expect(1, "travel", line).await.err, "cannot read the installed declarations");
     }

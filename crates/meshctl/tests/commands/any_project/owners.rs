@@ -52,11 +52,12 @@ async fn a_second_project_subscribes_and_neither_sees_drift() {
     let world = World::new(&OPERATOR).await;
     world.write("travel/nats/stream.json", &limited(1 << 20));
     world.expect(0, "travel", "streams apply").await;
-    world.expect(0, "mailer", "contracts check").await;
+    world.expect(0, "mailer", "check --only contracts").await;
     world.expect(0, "mailer", "streams apply").await;
     for folder in ["travel", "mailer", "elsewhere"] {
         world.expect(0, folder, "streams diff").await;
-        assert!(world.expect(0, folder, "graph --check").await.out.ends_with("4 services, 7 events: sound\n"));
+        assert_eq!(world.json(0, folder, "graph").await["services"].as_array().unwrap().len(), 4);
+        world.expect(0, folder, "check --only contracts").await;
     }
     assert_eq!(max_bytes(&world).await, 1 << 20, "the default of the second project is not applied");
     let diff = world.json(0, "travel", "streams diff").await;

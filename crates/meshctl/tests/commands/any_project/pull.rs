@@ -44,7 +44,7 @@ fn release(world: &World, major: u16, revision: u16, mut fields: Value) {
 #[tokio::test]
 async fn a_mesh_a_repository_and_a_folder_give_the_same_files() {
     let world = World::new(&OPERATOR).await;
-    offline(&world, 1, "mailer", "contracts check").await;
+    offline(&world, 1, "mailer", "check --only contracts").await;
     world.expect(2, "mailer", "contracts pull").await;
     world.write("travel/contracts/roles.json", &json!({ "rests": ["hotels.hotel_booked"] }));
     world.expect(0, "travel", "streams apply").await;
@@ -53,7 +53,7 @@ async fn a_mesh_a_repository_and_a_folder_give_the_same_files() {
     assert!(pulled.contains("added   trips.trip_confirmed.v1") && !pulled.contains("mailer"), "{pulled}");
     assert!(read(&world, "mailer/contracts/pulled/hotels/roles.json").contains("hotels.hotel_booked"));
     world.expect(0, "mailer", "streams diff").await;
-    offline(&world, 0, "mailer", "contracts check").await;
+    offline(&world, 0, "mailer", "check --only contracts").await;
 
     for line in ["init", "add travel", "-c user.name=A -c user.email=a@example.org commit -m A", "tag one"] {
         let mut git = Command::new("git");
@@ -105,8 +105,7 @@ async fn a_check_needs_the_publisher_and_not_the_publishers_publishers() {
     for (event, code) in [("trips.trip_dropped", 1), ("trips.trip_confirmed", 0)] {
         world.edit(MAILER, |entry| entry["reactions"][0]["on"] = json!(event));
         offline(&world, 0, "travel", "contracts pull ../mailer").await;
-        offline(&world, code, "travel", "contracts check").await;
-        offline(&world, code, "travel", "graph --check").await;
+        offline(&world, code, "travel", "check --only contracts").await;
     }
     // Only the events of these two services lead to the one that `mailer` reads.
     for service in ["flights", "hotels"] {
@@ -115,7 +114,7 @@ async fn a_check_needs_the_publisher_and_not_the_publishers_publishers() {
     offline(&world, 0, "mailer", "contracts pull ../travel").await;
     for (major, code) in [(1, 0), (2, 1)] {
         world.edit(MAILER, |entry| entry["reactions"][0]["majors"] = json!([major]));
-        for line in ["contracts check", "graph --check", "contracts check --dir contracts --dir ../travel/contracts"] {
+        for line in ["check --only contracts", "check --dir contracts --dir ../travel/contracts"] {
             offline(&world, code, "mailer", line).await;
         }
     }
@@ -134,7 +133,7 @@ async fn check_and_docs_show_that_a_late_subscriber_misses_a_stored_version() {
         world.edit(MAILER, |entry| entry["reactions"][0]["lifts"] = lifts);
         world.write("travel/contracts/retired.json", &retired);
         offline(&world, 0, "mailer", "contracts pull ../travel").await;
-        let checked = offline(&world, 0, "mailer", "contracts check").await;
+        let checked = offline(&world, 0, "mailer", "check --only contracts").await;
         assert_eq!(checked.contains("does not upcast version 1 of trips.trip_confirmed"), is_warned, "{checked}");
         let docs: Value = offline(&world, 0, "mailer", "contracts docs --json").await.parse().unwrap();
         let versions = docs["facts"].as_array().unwrap().iter().filter(|event| event["name"] == "TripConfirmed");

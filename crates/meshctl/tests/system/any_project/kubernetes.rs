@@ -110,8 +110,8 @@ async fn each_release_installs_only_its_own_consumer_and_contracts() {
     }
 
     let operator = mesh.desk.as_user("keys/operator.nk");
-    let graph = mesh.desk.expect(0, &format!("graph --check {operator}")).await;
-    assert!(graph.out.contains("3 services") && graph.err.is_empty(), "{graph:?}");
+    let checked = mesh.desk.expect(0, &format!("check {operator}")).await;
+    assert!(checked.out.contains("3 services") && checked.err.is_empty(), "{checked:?}");
     let in_checkout = format!("--project {}", checkout("").display());
     let found = tokio::join!(mesh.findings(""), mesh.findings("--project travel"), mesh.findings(&in_checkout));
     assert_eq!([found.0, found.1, found.2].concat(), [Value::Null; 0]);

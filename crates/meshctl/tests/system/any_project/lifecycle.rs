@@ -70,12 +70,12 @@ async fn sync_names_the_command_that_removes_the_files_of_deleted_services() {
     fs::write(world.path(&format!("{mine}/mesh.toml")), "[project]\nname = \"mine\"\n").unwrap();
 
     let command = "sync --remove flights --remove hotels --remove trips";
-    for (code, line) in [(0, "sync"), (1, "sync --check")] {
+    for (code, line) in [(0, "sync"), (1, "check --only generated")] {
         let ran = world.expect(code, mine, line).await;
         assert!(ran.out.contains(&format!("`meshctl {command}`")), "{ran:?}");
     }
     assert!(world.expect(0, mine, command).await.err.contains("`traveller` is not masked any more"));
-    world.expect(0, mine, "sync --check").await;
+    world.expect(0, mine, "check --only generated").await;
 
     for gone in ["contracts/catalogue", "contracts/needs", "contracts/asyncapi.json", "nats/consumers", "helm"] {
         assert!(!world.path(&format!("{mine}/{gone}")).exists(), "{gone}");

@@ -31,10 +31,10 @@ async fn a_service_is_retired_once_nothing_depends_on_it() {
 
     world.expect(0, "elsewhere", "retire service mailer --yes").await;
     assert!(broker.stream_info("KV_dead_mailer").await.unwrap_err().is_not_found());
-    has(&world.expect(0, "elsewhere", "contracts check").await.out, "7 events of 3 services");
+    has(&world.expect(0, "elsewhere", "check --only contracts").await.out, "7 events of 3 services");
     world.expect(0, "elsewhere", "retire service trips flights hotels --yes").await;
     for line in
-        ["doctor", "contracts check", "erase --value ann@example.org --because asked --skip mesh-observer --yes"]
+        ["doctor", "check --only contracts", "erase --value ann@example.org --because asked --skip mesh-observer --yes"]
     {
         world.expect(0, "elsewhere", line).await;
     }
@@ -55,9 +55,10 @@ async fn an_event_is_retired_once_nothing_depends_on_it() {
     world.write("travel/contracts/flows.json", &json!([]));
     world.edit(TRIPS, |entry| (0..2).for_each(|index| entry["reactions"][index]["emits"] = json!([])));
     world.expect(0, "travel", "streams apply").await;
-    world.expect(1, "travel", "contracts check").await;
+    world.expect(1, "travel", "check --only contracts").await;
     world.expect(0, "travel", retire).await;
-    for (folder, line) in [("travel", "contracts check"), ("elsewhere", "contracts check"), ("travel", "streams diff")]
+    for (folder, line) in
+        [("travel", "check --only contracts"), ("elsewhere", "check --only contracts"), ("travel", "streams diff")]
     {
         world.expect(0, folder, line).await;
     }

@@ -86,7 +86,7 @@ async fn dropping_a_version_that_another_team_reads_is_refused_unless_it_is_over
     mesh.change("admit keys --project bank --namespace default").await;
     let bank = mesh.revision("bank", "");
     mesh.hook(0, &bank, "pre-install").await;
-    mesh.as_operator(0, "contracts check --project store").await;
+    mesh.as_operator(0, "check --only contracts --project store").await;
 
     mesh.publish(&PLACED[1..]).await;
     let with_migration = mesh.revision("store", "migrations.mode=hook");

@@ -29,7 +29,7 @@ async fn a_read_only_key_pulls_checks_and_plans_but_reads_no_event_and_changes_n
     for (line, expected) in [
         ("contracts pull --project bank", "added   trips.trip_requested.v1"),
         ("contracts docs", "TripRequested"),
-        ("contracts check --project travel", "may be released"),
+        ("check --only contracts --project travel", "may be released"),
         ("streams plan --project bank", "declarations of bank"),
         ("streams plan --project bank --for-service bank", "declarations of bank"),
     ] {
