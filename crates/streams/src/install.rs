@@ -22,6 +22,7 @@ pub struct Report {
     /// For `apply`: whether the changes were made. If any is refused, none is made.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub applied: Option<bool>,
+    /// The changes to streams, buckets and consumers.
     #[serde(flatten)]
     pub plan: Plan,
     owner: Option<String>,

@@ -10,7 +10,6 @@ use super::Waits;
 use super::judge::{Case, Judge};
 use crate::blocker::{BlockedDelivery, Blockers};
 use crate::diagnosis::{Cause, Diagnoser, Diagnosis};
-use crate::event::service_of;
 use crate::evidence::{Evidence, Unpublished};
 use crate::heartbeat::Heartbeat;
 use crate::kinds::Kinds;

@@ -92,7 +92,7 @@ impl Check {
                     report.deployment = Some(streams::plan_deployment(&target, project, self.for_service).await?);
                 }
                 Some(_) => {
-                    report.unchecked.push(self.leave_out(Part::Deployment, "no mesh is named; pass --nats-url")?)
+                    report.unchecked.push(self.leave_out(Part::Deployment, "no mesh is named; pass --nats-url")?);
                 }
                 None => report.unchecked.push(self.leave_out(Part::Deployment, no_project)?),
             }

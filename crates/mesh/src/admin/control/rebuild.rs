@@ -65,7 +65,7 @@ pub(super) async fn start(rebuilder: &Rebuilder, request: StartRequest) -> Resul
     }
     tracing::info!(subscriber = of.subscriber, who = sanitize_reason(&request.who), "a rebuild was requested");
     rebuilder.started.notify_waiters();
-    show(rebuilder, of).await
+    show(rebuilder, ShowRequest { subscriber: of.subscriber }).await
 }
 
 pub(super) async fn show(rebuilder: &Rebuilder, request: ShowRequest) -> Result<Rebuild, Refused> {

@@ -126,7 +126,7 @@ impl SqlInbox {
         loaded: &LoadedLetter,
         subscriber: &Arc<dyn ErasedSubscriber>,
     ) -> Result<Ran, Failure> {
-        let mut prepared = Arc::clone(subscriber).prepare(&loaded.incoming()?, loaded.attempts.unsigned_abs())?;
+        let mut prepared = Arc::clone(subscriber).prepare(&*loaded.incoming()?, loaded.attempts.unsigned_abs())?;
         let _turn = match prepared.runs() {
             Runs::InProgram(remote) => return self.rehearse_claim(id, loaded, subscriber, &*remote).await,
             Runs::AfterStep(step) => within_limit(step.ask(&self.pool, self.context.name)).await?,

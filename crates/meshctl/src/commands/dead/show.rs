@@ -111,6 +111,7 @@ impl fmt::Display for Shown {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
     use uuid::Uuid;
 
     use super::*;

@@ -8,11 +8,7 @@ use ::mesh::patience;
 use client::broker::{Broker, RequestError};
 use client::{STREAM, control, services};
 use contracts::catalogue::ServiceEntry;
-use flows::links::Links;
-use flows::{
-    BlockedDelivery, Delivered, Evidence, Heartbeat, Kinds, Silence, Survey, Timeline, TimelineEvent, display_name,
-    is_dead_letter,
-};
+use flows::{BlockedDelivery, Delivered, Silence, Survey, TimelineEvent, display_name, is_dead_letter};
 use futures_util::future::join_all;
 use serde::Serialize;
 use uuid::Uuid;

@@ -110,6 +110,8 @@ impl fmt::Display for Previews {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     #[test]

@@ -103,6 +103,8 @@ fn status(event: &Event, json: &Value) -> String {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     #[test]
