@@ -75,7 +75,7 @@ impl Report {
         Ok(Self::new(&own, waiver::apply(findings, files, clock::now())?))
     }
 
-    fn new(folders: &[ContractFolder], findings: Vec<Finding>) -> Self {
+    pub(super) fn new(folders: &[ContractFolder], findings: Vec<Finding>) -> Self {
         let events: BTreeSet<&str> = folders.iter().flat_map(ContractFolder::events).map(|(event, _)| event).collect();
         Self {
             ok: !findings.iter().any(Finding::is_error),
