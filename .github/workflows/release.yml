@@ -59,7 +59,7 @@ jobs:
           python-version: "3.11"
       - uses: actions/setup-node@v6
         with:
-          node-version: 24
+          node-version: 26
       - uses: actions/download-artifact@v7
         with:
           name: release
@@ -119,7 +119,7 @@ jobs:
       - if: matrix.registry == 'npm'
         uses: actions/setup-node@v6
         with:
-          node-version: 24
+          node-version: 26
       - if: matrix.registry == 'pypi'
         run: pipx install twine==7.0.0
       - if: matrix.registry == 'crates'

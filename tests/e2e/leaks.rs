@@ -1,6 +1,5 @@
 //! Plants secrets and a name in the requests, events, errors and refused rows of a service in each language, and searches every
 //! place that they could reach.
-#![expect(clippy::unwrap_used, reason = "a step of a test that fails is a failed test")]
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;

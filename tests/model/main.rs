@@ -4,8 +4,6 @@
 //! The model runs the same pure decision tables as the services, and simulates only their stores. Other suites use real
 //! processes, brokers and faults: they can find a bug, while this one shows that the tables have none.
 
-#![expect(clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
-
 mod world;
 
 use std::collections::{BTreeMap, HashSet, VecDeque};

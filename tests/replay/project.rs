@@ -1,5 +1,4 @@
 //! Projects in which `meshctl` runs the shop or a buggy build of it, and the committed captures.
-#![expect(clippy::unwrap_used, reason = "a step of a test that fails is a failed test")]
 
 use std::fs;
 use std::process::Command;

@@ -32,7 +32,6 @@ fn each_page_lists_the_events_that_the_handlers_consume_and_may_publish() {
     check_page("inventory", include_str!("../../services/inventory/src/service.md"));
 }
 
-#[expect(clippy::unwrap_used, clippy::panic, reason = "it is part of a test")]
 fn check_page(service: &str, page: &str) {
     let entry = catalogue::service(service).unwrap();
     let actions = entry.actions.iter().map(|action| (&action.name, None, &action.emits));

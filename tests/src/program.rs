@@ -15,7 +15,6 @@ pub const ORDERS_NEXT: &str = "orders-next";
 const SERVICES: [&str; 5] = ["orders", ORDERS_NEXT, "payments", "inventory", "notifications"];
 
 /// Runs the service that the first argument names.
-#[must_use]
 pub fn main() -> ExitCode {
     let mut arguments = std::env::args_os();
     let called_as = arguments.next().unwrap_or_default();

@@ -5,14 +5,14 @@
 use std::ops::Range;
 
 use envelope::json::Json;
-use toml_edit::{ImDocument, Item, Value};
+use toml_edit::{Document, Item, Value};
 
 /// The body of each request, in their order.
 ///
 /// # Errors
 /// The byte range of a value that JSON cannot represent, and the error message.
 pub(crate) fn all(text: &str) -> Result<Vec<Option<Json>>, (Range<usize>, String)> {
-    let document = ImDocument::parse(text).map_err(|error| (error.span().unwrap_or_default(), error.to_string()))?;
+    let document = Document::parse(text).map_err(|error| (error.span().unwrap_or_default(), error.to_string()))?;
     let requests = document.get("demo").and_then(|demo| demo.get("requests"));
     let bodies = requests.into_iter().flat_map(items).map(|request| request.get("body"));
     bodies.map(|body| body.map(|body| json(body, text)).transpose()).collect()

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use toml_edit::{ImDocument, Item};
+use toml_edit::{Document, Item};
 
 use crate::demo_body::items;
 
@@ -10,7 +10,7 @@ const REQUIRED_FOR_A_REQUEST: [&str; 2] = ["service", "path"];
 const ONLY_FOR_A_REQUEST: [&str; 4] = ["service", "path", "method", "headers"];
 
 pub(crate) fn check(text: &str) -> Result<(), (Range<usize>, String)> {
-    let document = ImDocument::parse(text).map_err(|error| (error.span().unwrap_or_default(), error.to_string()))?;
+    let document = Document::parse(text).map_err(|error| (error.span().unwrap_or_default(), error.to_string()))?;
     document.get("demo").and_then(|demo| demo.get("requests")).into_iter().flat_map(items).try_for_each(check_step)
 }
 

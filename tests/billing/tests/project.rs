@@ -1,5 +1,4 @@
 //! Runs the project under `meshctl dev`, against a gateway that declines the first charge.
-#![expect(clippy::unwrap_used, reason = "a step of a test that fails is a failed test")]
 
 use std::fs;
 use std::sync::atomic::{AtomicBool, Ordering};

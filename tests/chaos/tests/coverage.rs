@@ -2,8 +2,6 @@
 //!
 //! The lists are private to the suite, so they are read from its source.
 
-#![expect(clippy::unwrap_used, reason = "a helper of a test fails the test")]
-
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;

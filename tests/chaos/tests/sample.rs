@@ -1,5 +1,4 @@
 //! Smoke tests of the `chaos` binary: a few seeds, and a cluster.
-#![expect(clippy::unwrap_used, reason = "a step of a test that fails is a failed test")]
 
 use std::path::Path;
 use std::process::Command;

@@ -4,7 +4,6 @@
 //! ends with the test. Every step panics when it fails. `tests/billing/tests/project.rs` is a short test that uses both.
 //!
 //! Unlike `testkit`, this crate is not published, so it may know the layout of this repository.
-#![expect(clippy::unwrap_used, reason = "a step of a test that fails is a failed test")]
 
 pub mod browser;
 mod command;

@@ -18,10 +18,10 @@ pub struct Block<'a> {
 /// The blocks of a page, in order.
 pub fn blocks(page: &str) -> Vec<Block<'_>> {
     let parts: Vec<&str> = page.split("```").collect();
-    let blocks = parts.chunks_exact(2).map(|pair| {
-        let (language, code) = pair[1].split_once('\n').unwrap();
-        let subject = pair[0].rsplit('`').nth(1).unwrap_or_default();
-        Block { subject, prose: pair[0], language, code }
+    let blocks = parts.as_chunks().0.iter().map(|[prose, fenced]| {
+        let (language, code) = fenced.split_once('\n').unwrap();
+        let subject = prose.rsplit('`').nth(1).unwrap_or_default();
+        Block { subject, prose, language, code }
     });
     blocks.collect()
 }

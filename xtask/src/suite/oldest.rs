@@ -48,8 +48,8 @@ fn install_versions(runtime: &Runtime) -> anyhow::Result<[(&'static str, OsStrin
     let postgres = runtime.block_on(install::postgres_major(POSTGRES_OLDEST.major))?.directory.join("postgres");
     let nats = runtime.block_on(install::nats_server_version(&exactly(NATS_SERVER_OLDEST)))?.path;
     let python = forge("python", exactly(libraries::python()?), "python3")?;
-    // conda-forge leaves out some releases of Node.js, so this is the last patch of the oldest minor version.
-    let node = forge("nodejs", libraries::node()?.to_string(), "node")?;
+    // conda-forge leaves out some releases of Node.js, so this is its newest of the oldest major version.
+    let node = forge("nodejs", libraries::node()?.major.to_string(), "node")?;
     println!("\n== versions");
     for (name, program) in [("PostgreSQL", &postgres), ("NATS", &nats), ("Python", &python), ("Node.js", &node)] {
         print!("{name}: {}", tree::output(Command::new(program).arg("--version"))?);

@@ -115,6 +115,7 @@ impl NatsTls {
             Some(file) => read_pem(file)?,
             None => rustls_native_certs::load_native_certs().certs,
         });
+        #[expect(deprecated, reason = "the other provider is a large C library, and the NATS client uses this one")]
         let builder = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
             .with_safe_default_protocol_versions()
             .map_err(io::Error::other)?

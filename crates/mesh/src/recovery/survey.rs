@@ -208,9 +208,8 @@ impl Surveyor<'_> {
             }
             for message in &messages {
                 let standing = if message.stream_sequence() > floor { Standing::Open } else { Standing::Acknowledged };
-                let standing = |name: &str| {
-                    Some(standing).filter(|_| !ids(message).any(|id| concluded.contains(&(id, name.to_owned()))))
-                };
+                let standing =
+                    |name: &str| ids(message).all(|id| !concluded.contains(&(id, name.to_owned()))).then_some(standing);
                 if !self.stream.is_consumed_externally() {
                     for delivery in self.subscribers.deliveries(message, standing) {
                         if !self.has_readable_version(delivery.subscriber, message).await? {

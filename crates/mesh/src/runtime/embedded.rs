@@ -131,7 +131,6 @@ impl Service {
     /// With `subscribers`, it also consumes in the program's place. With `events`, a list of rows of `mesh.declared_event`, the
     /// program may publish only those. `complete` adds the program's other declarations to the service.
     #[doc(hidden)]
-    #[must_use]
     pub fn sidecar_main(
         name: &'static str,
         build: &'static str,

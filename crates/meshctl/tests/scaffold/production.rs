@@ -45,8 +45,9 @@ async fn in_typescript() {
     let project = Generated::init(parent.path(), "till", "--language typescript --service payments --no-sync");
     let pins: serde_json::Value =
         std::fs::read_to_string(checkout("libraries/typescript/package.json")).unwrap().parse().unwrap();
-    let pin = |name| format!("\"{name}\": {}, ", pins["devDependencies"][name]);
-    let tracing = ["@opentelemetry/api", "@opentelemetry/instrumentation-pg", "@opentelemetry/sdk-trace-node"].map(pin);
+    let pin = |name: String| format!("\"{name}\": {}, ", pins["devDependencies"][&name]);
+    let tracing = ["api", "context-async-hooks", "instrumentation-pg", "sdk-trace"]
+        .map(|name| pin(format!("@opentelemetry/{name}")));
     project.replace_first("package.json", "\"pg\":", &(tracing.concat() + "\"pg\":"));
     project.write("tracing.cjs", include_str!("production/tracing.cjs.in"));
     project.write("payments.sql", TABLE);

@@ -286,7 +286,7 @@ impl<'a, W: Work> Order<'a, W> {
             {
                 from = at;
                 let Some(Spare { key, .. }) = self.spare.remove(&at) else { break };
-                let passing = Some(index).filter(|_| step.cause.as_ref().is_none_or(|cause| cause.key != key));
+                let passing = step.cause.as_ref().is_none_or(|cause| cause.key != key).then_some(index);
                 if self.drain(&key, (at.0, at.1 + 1), reach, passing).await? {
                     return Ok(true);
                 }

@@ -19,6 +19,12 @@ const PACKAGE: &str = "typescript/package.json";
 
 /// The manual promises the first Prisma with savepoints. The manifest also admits older ones, for the projects that have them.
 const PRISMA: &str = "7.5.0";
+/// The last SDK of OpenTelemetry that works with the lowest API.
+const OPENTELEMETRY: [(&str, &str); 3] = [
+    ("@opentelemetry/context-async-hooks", "2.12.2"),
+    ("@opentelemetry/instrumentation-pg", "0.76.0"),
+    ("@opentelemetry/sdk-trace", "2.12.2"),
+];
 /// Unlike pip, uv can prefer the lowest versions.
 const UV: &str = "uv==0.14.0\n";
 /// The beginnings of the names of packages that only the Python library's tests need. They keep their usual versions.
@@ -61,6 +67,9 @@ pub(super) fn pin_typescript(path: &OsStr, pins: &Path) -> anyhow::Result<()> {
     }
     for name in ["prisma", "@prisma/adapter-pg", "@prisma/client"] {
         pinned[name] = PRISMA.into();
+    }
+    for (name, version) in OPENTELEMETRY {
+        pinned[name] = version.into();
     }
     // Prisma would bring a newer copy of node-postgres, and then not recognise the pools of the tests.
     manifest["overrides"]["pg"] = manifest["devDependencies"]["pg"].clone();

@@ -36,10 +36,12 @@ pub(super) fn build_files(draft: &mut Draft<'_>) -> anyhow::Result<()> {
         of_package(draft, package, service)?;
     }
     let Some(service) = generated_workspace(project) else { return Ok(()) };
-    let values = [("project", &*project.name), ("service", service), ("rust", env!("CARGO_PKG_RUST_VERSION"))];
+    let values = [("project", &*project.name), ("service", service)];
+    // A line with a placeholder stays as the project has it, but an older Rust cannot build the new crates.
+    let image = template!("project/Dockerfile.in").replace("{{rust}}", env!("CARGO_PKG_RUST_VERSION"));
     let dockerfile = if project.root.join("rust.Dockerfile").exists() { "rust.Dockerfile" } else { "Dockerfile" };
     for (file, name, current) in [
-        (dockerfile, "project/Dockerfile.in", template!("project/Dockerfile.in")),
+        (dockerfile, "project/Dockerfile.in", image.as_str()),
         (".cargo/config.toml", "project/config.toml.in", template!("project/config.toml.in")),
     ] {
         let path = project.root.join(file);

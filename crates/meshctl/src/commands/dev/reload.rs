@@ -115,7 +115,7 @@ impl<'a> Reloader<'a> {
     ) -> Infallible {
         absent::retire(&mesh.target(), &self.project).await;
         if self.running.is_empty() {
-            return std::future::pending().await;
+            std::future::pending::<()>().await;
         }
         // A `dev add` may have interrupted a reload.
         self.tried.versions = self.running.clone();

@@ -45,6 +45,7 @@ pub(super) fn verify(folder: &Path, place: &Place) -> anyhow::Result<()> {
     let [authority, server, key] = FOR_CLIENTS;
     let name = place.server_name();
     let verified = || -> anyhow::Result<()> {
+        #[expect(deprecated, reason = "the other provider is a large C library, and the NATS client uses this one")]
         let (provider, mut roots) = (Arc::new(ring::default_provider()), RootCertStore::empty());
         read_pem(folder, authority)?.into_iter().try_for_each(|trusted| roots.add(trusted))?;
         let chain: Vec<CertificateDer<'_>> = read_pem(folder, server)?;

@@ -55,7 +55,7 @@ async fn an_application_in_commonjs_that_tsc_compiles_under_npm() {
         "name": "store",
         "scripts": { "build": "tsc", "test": "node --test dist/server.test.js" },
         "dependencies": { "express": "5.3.0" },
-        "devDependencies": { "@types/express": "5.0.6", "@types/node": "20.19.43", "typescript": "5.9.3" },
+        "devDependencies": { "@types/express": "5.0.6", "@types/node": "26.6.13", "typescript": "5.9.3" },
     });
     let options = json!({
         "rootDir": "src", "outDir": "dist", "module": "commonjs", "target": "es2022",
@@ -93,7 +93,7 @@ async fn two_members_of_a_pnpm_workspace() {
         "type": "module",
         "scripts": { "build": "tsc", "test": "node --test dist/main.js" },
         "dependencies": { "tax": "workspace:*" },
-        "devDependencies": { "@types/node": "20.19.43", "typescript": "7.1.2" },
+        "devDependencies": { "@types/node": "26.6.13", "typescript": "7.1.2" },
     });
     let options = r#""module": "nodenext", "strict": true, "skipLibCheck": true, "types": ["node"]"#;
     let config = r#"{
