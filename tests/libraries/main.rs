@@ -1,5 +1,6 @@
 //! The quick tests of services in TypeScript and Python: their descriptions, their generated projects, and one adapter of each
 //! library. The slow tests, and those of the sidecar without a library, are in `system`.
+#![expect(clippy::unwrap_used, reason = "a step of a test that fails is a failed test")]
 
 mod adapters;
 mod described;

@@ -1,4 +1,5 @@
 //! Runs the browser tests in which operators handle an incident in the shop, behind nginx.
+#![expect(clippy::unwrap_used, reason = "a step of a test that fails is a failed test")]
 
 #[expect(dead_code, reason = "`system_observer` uses the rest")]
 mod fixtures;

@@ -1,4 +1,5 @@
 //! Tests `meshctl observer` against real servers.
+#![expect(clippy::unwrap_used, reason = "a step of a test that fails is a failed test")]
 
 mod access;
 mod desk;

@@ -1,6 +1,7 @@
 //! The system tests of services in TypeScript and Python, and of their sidecar.
 //!
 //! The checks of `suite` run against every adapter. What no adapter takes part in runs once, in one of the languages.
+#![expect(clippy::unwrap_used, reason = "a step of a test that fails is a failed test")]
 
 mod acts;
 mod adapters;
