@@ -92,6 +92,8 @@ fn essentials(root: &Path) -> BTreeMap<String, String> {
         } else if ends_with(&["mails.py", "mails.ts", "mails/src/main.rs", "Cargo.toml"]) {
             let code = text.lines().filter_map(|line| line.split("# ").next()?.split("// ").next());
             let code = code.map(without_lowest_version).collect::<String>().replace([' ', ','], "");
+            // The range of the allocator's versions includes the one that a project has.
+            let code = code.replace(">=0.1<4", "0.1");
             // An upgrade neither removes a setting that has the default value, nor tunes the build.
             ["batch=256", "batch:256", "lto=\"thin\""].iter().fold(code, |code, setting| code.replace(setting, ""))
         } else if ends_with(&[".py", ".ts", ".rs", ".sql", ".jsonl", ".md", ".lock"]) {

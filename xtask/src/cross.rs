@@ -42,7 +42,8 @@ mod tests {
                 "crates/mesh/src/base/metrics/usage.rs",
                 "crates/sidecar/src/webhook/exposure.rs",
                 "crates/testkit/src/disk.rs",
-                "crates/testkit/src/process/limits.rs"
+                "crates/testkit/src/process/limits.rs",
+                "crates/testkit/src/process/tree.rs"
             ],
             "macOS has no /proc: use `testkit::process`"
         );

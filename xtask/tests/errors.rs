@@ -38,7 +38,6 @@ const ELSEWHERE: [(&str, &str, &str); 36] = [
     ("crates/mesh/src/outbox/held.rs", "Diverged", "the detail of a dead letter `diverged`"),
     ("crates/mesh/src/recovery/redo.rs", "Unrepeatable", "part of the detail of a dead letter `diverged`"),
     ("crates/mesh/src/handler/saga/remote.rs", "StateChanged", "transient: the step is asked again"),
-    ("crates/mesh/src/delivery/remote/event.rs", "ProgramCommits", "part of the detail of a dead letter `diverged`"),
     ("crates/mesh/src/recovery/mod.rs", "RecoveryError", "transient"),
     ("crates/mesh/src/nats/acks.rs", "AckConnectionError", "a cause, documented with the pull that it prevents"),
     ("crates/mesh/src/base/errors.rs", "Refused", "carries the text of another error"),

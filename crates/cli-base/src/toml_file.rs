@@ -32,7 +32,11 @@ pub fn parse<F: DeserializeOwned, T>(
     let text = text::decode(bytes).map_err(|error| Mistake { line: error.line, problem: error.to_string() })?;
     // TOML does not take a carriage return alone as the end of a line.
     let text = if text.contains('\n') { text } else { text.replace('\r', "\n") };
-    let file = toml::from_str(&text).map_err(|error| (error.span().unwrap_or_default(), explained(error.message())));
+    let file = match text.find('\0') {
+        // UTF-16 without a byte order mark has many, and the parser would call the first a mistake in the syntax.
+        Some(zero) => Err((zero..zero, "the text has a zero byte: save the file as UTF-8".to_owned())),
+        None => toml::from_str(&text).map_err(|error| (error.span().unwrap_or_default(), explained(error.message()))),
+    };
     file.and_then(|file| check(file, &text)).map_err(|(span, problem)| {
         let line = 1 + text.bytes().take(span.start).filter(|byte| *byte == b'\n').count();
         Mistake { line, problem }
@@ -41,10 +45,6 @@ pub fn parse<F: DeserializeOwned, T>(
 
 /// Rewrites a message of serde in the words of TOML.
 fn explained(message: &str) -> String {
-    // The parser has no words for a control character, such as the zeros of UTF-16 without a byte order mark.
-    if message.is_empty() {
-        return "it is not TOML: look for an invisible character, and save the file as UTF-8".to_owned();
-    }
     names::unknown_key(message)
         .unwrap_or_else(|| message.trim_end().replace("missing field", "missing key").replace('\n', ": "))
 }

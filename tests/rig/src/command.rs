@@ -14,10 +14,11 @@ use crate::PATIENCE;
 /// was last built in the workspace.
 pub fn meshctl_program() -> PathBuf {
     let own = ["CARGO_BIN_EXE_meshctl", "CARGO_BIN_EXE_meshctl-under-test"].into_iter().find_map(std::env::var_os);
-    let last_built = || std::env::current_exe().unwrap().parent().unwrap().with_file_name("meshctl");
-    let program = own.map_or_else(last_built, PathBuf::from);
-    assert!(program.is_file(), "run `cargo build --workspace --bin meshctl` first");
-    program
+    let last_built = || {
+        let test = std::env::current_exe().unwrap();
+        test.ancestors().map(|folder| folder.join("meshctl")).find(|program| program.is_file())
+    };
+    own.map(PathBuf::from).or_else(last_built).expect("run `cargo build --workspace --bin meshctl` first")
 }
 
 /// A command's arguments: either a line that is split at its spaces, or a list.

@@ -127,9 +127,9 @@ mod tests {
             runner.env_remove("TESTKIT_PATIENT").arg(program).args(["-c", "echo \"$TESTKIT_PATIENT\""]);
             tree::output(&mut runner).unwrap() == "1\n"
         };
-        assert!(is_patient("debug/deps/runtime-0123"));
+        assert!(is_patient("debug/build/mesh/0123/out/runtime-0123"));
         for name in crate::pre_release::TEST_PROGRAMS.into_iter().chain(["system_e2e", "promises"]) {
-            assert!(!is_patient(&format!("debug/deps/{name}-0123")), "{name}");
+            assert!(!is_patient(&format!("debug/build/mesh/0123/out/{name}-0123")), "{name}");
         }
         assert!(!is_patient("debug/meshctl"));
     }

@@ -104,9 +104,6 @@ pub(crate) async fn check_broker(broker: &Broker, lifecycle: &Lifecycle) {
         // The server disconnects some time after its notice. Ticks differ between processes, which spreads the reconnects.
         broker.leave_server().await;
     }
-    if broker.events().take_unreadable_address() {
-        broker.keep_to_named_servers().await;
-    }
     let alive = broker.is_alive().await;
     metrics::broker_connected(alive);
     if alive {

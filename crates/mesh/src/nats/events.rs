@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use async_nats::{ClientError, ConnectErrorKind, Event, ServerError};
+use async_nats::{Event, ServerError};
 use tokio::sync::watch;
 
 use crate::base::metrics;
@@ -21,8 +21,6 @@ pub(crate) struct BrokerEvents {
     /// How often the connection was lost, or its client replaced.
     disconnects: watch::Sender<u64>,
     lame_duck: AtomicBool,
-    /// A server advertised an invalid address for another, so the client refuses to connect to it.
-    unreadable_address: AtomicBool,
     refusals: watch::Sender<Refusals>,
 }
 
@@ -59,9 +57,6 @@ impl BrokerEvents {
                 tracing::warn!("the NATS server is going to shut down");
             }
             Event::ServerError(error) => self.record_refusal(error),
-            Event::ClientError(ClientError::Other(why)) if *why == ConnectErrorKind::ServerParse.to_string() => {
-                self.unreadable_address.store(true, Ordering::Release);
-            }
             Event::SlowConsumer(_) | Event::ClientError(_) | Event::Draining => {
                 tracing::warn!(%event, "the NATS client reports trouble");
             }
@@ -105,11 +100,6 @@ impl BrokerEvents {
     /// True once after the server announced its shutdown.
     pub(crate) fn take_lame_duck(&self) -> bool {
         self.lame_duck.swap(false, Ordering::AcqRel)
-    }
-
-    /// True once after a server advertised an invalid address.
-    pub(crate) fn take_unreadable_address(&self) -> bool {
-        self.unreadable_address.swap(false, Ordering::AcqRel)
     }
 
     /// Grows with every lost connection.

@@ -100,8 +100,6 @@ pub(crate) struct Broker {
     events: Arc<BrokerEvents>,
     current: watch::Sender<Connection>,
     replacing: Mutex<()>,
-    /// Whether discovered servers are ignored, because one of them advertised an invalid address.
-    named_only: AtomicBool,
     /// Whether the servers expect the TLS handshake before they send anything.
     is_tls_first: AtomicBool,
     certificates: certificates::Schedule,
@@ -148,16 +146,14 @@ impl Broker {
     ) -> Result<Arc<Self>, BrokerError> {
         let events = Arc::new(BrokerEvents::default());
         let is_tls_first = options.tls.comes_first(&options.url).await.unwrap_or(false);
-        let connection = open(&options, &context, &events, 0, false, is_tls_first).await?;
+        let connection = open(&options, &context, &events, 0, is_tls_first).await?;
         let (current, _) = watch::channel(connection);
-        let (replacing, named_only) = (Mutex::new(()), AtomicBool::new(false));
         Ok(Arc::new(Self {
             options,
             context,
             events,
             current,
-            replacing,
-            named_only,
+            replacing: Mutex::new(()),
             is_tls_first: AtomicBool::new(is_tls_first),
             certificates: certificates::Schedule::default(),
         }))
@@ -217,8 +213,7 @@ impl Broker {
         tracing::warn!(generation, "replacing the NATS client");
         let was_connected = self.events.is_connected();
         self.events.listen_to(generation + 1, false);
-        let named_only = self.named_only.load(Ordering::Acquire);
-        match open(&self.options, &self.context, &self.events, generation + 1, named_only, self.is_tls_first()).await {
+        match open(&self.options, &self.context, &self.events, generation + 1, self.is_tls_first()).await {
             Ok(connection) => {
                 self.current.send_replace(connection);
                 // Count only after the swap, so that a task that sees the new count also gets the new client.
@@ -255,18 +250,6 @@ impl Broker {
             tracing::warn!(%error, "the client did not leave the server that shuts down");
         }
     }
-
-    /// Reconnects to the configured servers only. `async_nats` always refuses a server that advertises an invalid address for
-    /// another, so one misconfigured node would make the whole cluster unreachable.
-    pub(crate) async fn keep_to_named_servers(&self) {
-        tracing::error!(
-            "a NATS server advertises another without a valid address (`client_advertise`); it is left out"
-        );
-        self.named_only.store(true, Ordering::Release);
-        if let Err(error) = self.replace(self.connection().generation).await {
-            tracing::warn!(error = &error as &dyn std::error::Error, "the NATS client could not be replaced");
-        }
-    }
 }
 
 /// The servers of a cluster, separated by commas.
@@ -289,7 +272,6 @@ async fn open(
     context: &ServiceContext,
     events: &Arc<BrokerEvents>,
     generation: u64,
-    named_only: bool,
     is_tls_first: bool,
 ) -> Result<Connection, BrokerError> {
     let api = Api::of_servers(&options.url).map_err(|why| BrokerError::Address {
@@ -298,11 +280,8 @@ async fn open(
     })?;
     let jitter = Arc::clone(&context.clock);
     let seen = Arc::clone(events);
-    let mut identity = options.client(context, is_tls_first)?;
-    if named_only {
-        identity = identity.ignore_discovered_servers();
-    }
-    let client = identity
+    let client = options
+        .client(context, is_tls_first)?
         .name(format!("{}/{}", context.name, context.instance))
         .reconnect_delay_callback(move |attempts| reconnect_delay(attempts, &jitter))
         .event_callback(move |event| {

@@ -105,24 +105,13 @@ async fn tls_files_forbid_a_plaintext_connection() {
 #[tokio::test]
 async fn an_invalid_advertised_address_does_not_prevent_connecting() {
     let cluster = NatsCluster::start(2, NatsOptions::new().advertise(":4222")).await.unwrap();
-    let refused = ConnectOptions::new().connect(cluster.node(0).url()).await.unwrap_err();
-    assert_eq!(refused.kind(), async_nats::ConnectErrorKind::ServerParse, "what it is about");
-
     let options = BrokerOptions { url: cluster.url(), credentials: None, tls: NatsTls::default() };
-    let (broker, lifecycle) = (broker(options).await, crate::base::lifecycle::Lifecycle::new());
-    wait::until("an answer", PATIENCE, || async {
-        crate::maintenance::upkeep::check_broker(&broker, &lifecycle).await;
-        if broker.is_alive().await { Ok(()) } else { Err("no answer") }
-    })
-    .await
-    .unwrap();
+    let broker = broker(options).await;
+    let answers = || async { if broker.is_alive().await { Ok(()) } else { Err("no answer") } };
+    wait::until("an answer", PATIENCE, answers).await.unwrap();
     // Failover to the other server still works.
     cluster.node(0).kill9().await;
-    wait::until("an answer of the other", PATIENCE, || async {
-        if broker.is_alive().await { Ok(()) } else { Err("no answer") }
-    })
-    .await
-    .unwrap();
+    wait::until("an answer of the other", PATIENCE, answers).await.unwrap();
 }
 
 #[tokio::test]

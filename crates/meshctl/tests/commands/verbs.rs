@@ -173,7 +173,8 @@ async fn an_http_failure_names_the_service_and_the_cause() {
 
 /// Mocks an `orders` without dead letters, which replies to discovery on the subject `who`.
 async fn answer_as_orders(nats: &Nats, who: &'static str) {
-    answer_as(nats, "orders", who, "dead.list", Ok(json!({ "letters": [], "next_cursor": null }))).await;
+    answer_as(nats, "orders", who, "dead.list", Ok(json!({ "service": "orders", "letters": [], "next_cursor": null })))
+        .await;
 }
 
 /// A service that is down or not installed does not hide the results of the others.

@@ -14,7 +14,7 @@ use crate::postgres::schema;
 fn key(values: &[&str]) -> Result<Option<String>, u16> {
     let mut headers = HeaderMap::new();
     for value in values {
-        headers.append(HEADER, HeaderValue::from_str(value).unwrap());
+        headers.append(HEADER, HeaderValue::from_bytes(value.as_bytes()).unwrap());
     }
     Key::from_headers(&headers).map(|key| key.map(|key| key.0)).map_err(|problem| problem.status().as_u16())
 }
