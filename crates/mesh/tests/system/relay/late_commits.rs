@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use mesh::testing::Running;
 use testkit::wait;
 use testkit::wait::elapse;
 use uuid::Uuid;
@@ -46,7 +45,7 @@ async fn claims_do_not_scan_old_dead_tuples() {
         running.publish(&events).await.unwrap();
     }
     world.until_published().await;
-    let per_scan = reads_per_scan(&world, &running).await;
+    let per_scan = reads_per_scan(&world).await;
     assert!(per_scan < 100, "{per_scan} index entries per scan");
     world.until_published().await;
     pinned.rollback().await.unwrap();
@@ -55,11 +54,10 @@ async fn claims_do_not_scan_old_dead_tuples() {
 
 /// The index entries that a claim reads when the relay is idle. Statistics lag by up to ten seconds, so the first windows may
 /// include the burst's own reads. A claim that starts too low reads too many in every window.
-async fn reads_per_scan(world: &World, running: &Running) -> i64 {
+async fn reads_per_scan(world: &World) -> i64 {
     let mut per_scan = i64::MAX;
     let mut before = index_reads(world, 0).await;
-    for n in 100..110 {
-        running.publish(&[Opened { id: Uuid::from_u128(1), n }]).await.unwrap();
+    for _ in 0..10 {
         let after = index_reads(world, before.scans + 500).await;
         per_scan = (after.tuples - before.tuples) / (after.scans - before.scans);
         if per_scan < 100 {
@@ -79,6 +77,8 @@ struct IndexReads {
 /// The statistics, once they count at least `scans_min` scans. Sessions report them with a delay.
 async fn index_reads(world: &World, scans_min: i64) -> IndexReads {
     wait::until("scans of the outbox", PATIENCE, || async {
+        // A relay rests while its outbox is known to be empty. Unlike an event, a gap in the sequence adds no row to read.
+        sqlx::raw_sql("select nextval('mesh.outbox_seq_seq')").execute(world.pool()).await.unwrap();
         let (scans, tuples): (i64, i64) = sqlx::query_as(
             "select idx_scan, idx_tup_read from pg_stat_user_indexes where indexrelname = 'outbox_pkey'",
         )
