@@ -2,7 +2,7 @@
 
 import { z } from "zod";
 
-import { definitionOf, fieldsOf, partsOf, type Type } from "./parts.ts";
+import { definitionOf, fieldsOf, formatsOf, partsOf, type Type } from "./parts.ts";
 
 const PERSONAL = "x-personal";
 /** Marks a field of a personal object, so that it stays personal when it is spread or merged into another. */
@@ -86,8 +86,20 @@ export function inputSchema(type: Type, lacking: (field: string, kind: string) =
         Object.assign(jsonSchema, { type: "string", format: "date-time" });
       } else if (NO_JSON.includes(definition.type)) {
         lacking(path.filter((_, index) => path[index - 1] === "properties").join("."), definition.type);
+      } else if (definition.type === "string") {
+        keepPatterns(zodSchema, jsonSchema);
       }
     },
+  });
+}
+
+/** Zod spells the flag `i` out since version 4.7, but a released contract must not change with the version of Zod. */
+function keepPatterns(type: Type, schema: z.core.JSONSchema.BaseSchema): void {
+  const patterns = new Set(formatsOf(type).flatMap(({ pattern }) => pattern ?? []));
+  const places = schema.allOf ?? [schema];
+  if (places.length !== patterns.size) return;
+  [...patterns].forEach(({ ignoreCase, source }, index) => {
+    if (ignoreCase) Object.assign(places[index] ?? {}, { pattern: source });
   });
 }
 
