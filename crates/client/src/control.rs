@@ -83,6 +83,8 @@ pub async fn replies(broker: &Broker, subject: &str) -> Result<Vec<Message>, Req
 }
 
 fn read<A: DeserializeOwned>(subject: &str, answer: &[u8]) -> Result<A, RequestError> {
-    serde_json::from_slice(answer)
+    // A reply to `dead.show` has the key `build` twice, which only a `Value` accepts. It keeps the dead letter's.
+    serde_json::from_slice::<Value>(answer)
+        .and_then(serde_json::from_value)
         .map_err(|error| RequestError::Unreadable { subject: subject.to_owned(), why: error.to_string() })
 }
