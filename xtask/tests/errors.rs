@@ -29,7 +29,7 @@ const SHOWN: [(&str, &str); 12] = [
 ];
 
 /// Errors that are not on the page, each with where or why it is reported instead.
-const ELSEWHERE: [(&str, &str, &str); 36] = [
+const ELSEWHERE: [(&str, &str, &str); 35] = [
     ("crates/mesh/src/handler/failure.rs", "Quoting", "carries the text of another error"),
     ("crates/mesh/src/handler/remote/health.rs", "TimedOut", "the cause of a failed attempt behind the sidecar"),
     ("crates/mesh/src/handler/remote.rs", "ClosedConnection", "the cause of a failed attempt behind the sidecar"),
