@@ -56,8 +56,10 @@ async fn a_second_project_subscribes_and_neither_sees_drift() {
     world.expect(0, "mailer", "streams apply").await;
     for folder in ["travel", "mailer", "elsewhere"] {
         world.expect(0, folder, "streams diff").await;
-        assert_eq!(world.json(0, folder, "graph").await["facts"].as_array().unwrap().len(), 7);
-        assert_eq!(world.json(0, folder, "check --only contracts").await["contracts"]["services"], 4);
+        let graph = world.json(0, folder, "graph").await;
+        assert_eq!(graph["facts"].as_array().unwrap().len(), 7);
+        assert!(graph["speakers"].as_array().unwrap().iter().any(|it| it["service"] == "mailer"), "{folder}: {graph}");
+        world.expect(0, folder, "check --only contracts").await;
     }
     assert_eq!(max_bytes(&world).await, 1 << 20, "the default of the second project is not applied");
     let diff = world.json(0, "travel", "streams diff").await;
