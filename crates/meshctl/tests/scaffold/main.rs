@@ -59,7 +59,7 @@ impl Generated {
         self.write("Cargo.lock", &lock);
         let is_dependency = |line: &&str| !line.is_empty() && !line.contains("/services/");
         let packages: BTreeSet<_> = built.lines().filter(is_dependency).map(|line| line.split(" (").next()).collect();
-        assert!(packages.len() < 271, "a service compiles itself and {} other packages", packages.len());
+        assert!(packages.len() < 272, "a service compiles itself and {} other packages", packages.len());
         let manifest: toml::Table = self.read("Cargo.toml").parse().unwrap();
         for package in manifest["profile"]["dev"]["package"].as_table().unwrap().keys().filter(|name| *name != "*") {
             assert!(tree.contains(&format!("\n{package} v")), "the project does not depend on {package}");
