@@ -2,8 +2,8 @@
 
 use axum::Router;
 use reqwest::{Client, Method, RequestBuilder};
+use sagamesh_testkit::TestDatabase;
 use sqlx::{Postgres, Transaction};
-use testkit::TestDatabase;
 
 /// A transaction that does not wait for locks.
 pub(crate) async fn impatient(database: &TestDatabase) -> Transaction<'static, Postgres> {

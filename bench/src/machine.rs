@@ -3,7 +3,7 @@
 use std::fmt;
 
 use anyhow::Context;
-use testkit::install;
+use sagamesh_testkit::install;
 
 /// The machine and the servers on it.
 #[derive(Debug)]

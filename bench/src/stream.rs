@@ -13,9 +13,9 @@ use async_nats::header::{HeaderMap, NATS_BATCH_COMMIT, NATS_BATCH_ID, NATS_BATCH
 use async_nats::jetstream::{self, consumer::pull};
 use async_nats::{Client, Request};
 use futures_util::StreamExt;
+use sagamesh_testkit::{Nats, NatsCluster, NatsOptions};
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use testkit::{Nats, NatsCluster, NatsOptions};
 use uuid::Uuid;
 
 use crate::report::{Report, Series};
@@ -58,7 +58,7 @@ pub(crate) async fn measure(report: &mut Report, runs: usize, Size { rows }: Siz
 /// A folder that declares the event stream, modelled on the shipped one.
 fn declaration() -> anyhow::Result<TempDir> {
     let stream = json!({
-        "name": mesh::STREAM, "subjects": ["evt.>"], "retention": "limits", "storage": "file", "discard": "new",
+        "name": sagamesh::STREAM, "subjects": ["evt.>"], "retention": "limits", "storage": "file", "discard": "new",
         "num_replicas": 1, "duplicate_window": 120_000_000_000_u64, "allow_atomic": true,
     });
     let folder = tempfile::tempdir()?;
@@ -77,7 +77,7 @@ async fn one_server(declared: &Path, count: usize) -> anyhow::Result<Rates> {
 async fn three_servers(declared: &Path, count: usize) -> anyhow::Result<Rates> {
     let cluster = NatsCluster::start(3, NatsOptions::new()).await?;
     cluster.apply(declared).await?;
-    let leader = cluster.stream_leader(mesh::STREAM).await?.context("the stream has no leader")?;
+    let leader = cluster.stream_leader(sagamesh::STREAM).await?.context("the stream has no leader")?;
     rates(cluster.node(leader), count).await
 }
 
@@ -119,7 +119,7 @@ fn headers(number: usize) -> HeaderMap {
 
 /// Messages a second through one durable consumer with a service's acknowledgement window.
 async fn consume(client: Client, count: usize) -> anyhow::Result<f64> {
-    let stream = jetstream::new(client).get_stream(mesh::STREAM).await?;
+    let stream = jetstream::new(client).get_stream(sagamesh::STREAM).await?;
     let config = pull::Config { durable_name: Some("bare".to_owned()), max_ack_pending: 1_000, ..Default::default() };
     let consumer = stream.create_consumer(config).await?;
     let (mut messages, begun) = (consumer.stream().max_messages_per_batch(1_000).messages().await?, Instant::now());

@@ -13,7 +13,7 @@ pub(crate) async fn stream_holds(
     skipped: usize,
     committed: usize,
 ) -> anyhow::Result<()> {
-    let stream = jetstream.get_stream(mesh::STREAM).await?;
+    let stream = jetstream.get_stream(sagamesh::STREAM).await?;
     let stored = usize::try_from(stream.cached_info().state.messages)? - skipped;
     let deliver_policy = DeliverPolicy::ByStartSequence { start_sequence: skipped as u64 + 1 };
     let config = pull::OrderedConfig { headers_only: true, deliver_policy, ..pull::OrderedConfig::default() };

@@ -1,6 +1,6 @@
 //! The shop's AsyncAPI 3 document.
 
-pub use contracts::asyncapi::required_headers;
+pub use sagamesh_contracts::asyncapi::required_headers;
 use serde_json::Value;
 
 use crate::catalogue::{CatalogueError, services};
@@ -13,5 +13,5 @@ use crate::published;
 pub fn document() -> Result<Value, CatalogueError> {
     let events = published();
     let schemas = events.iter().map(|event| (event.event_type.clone(), &event.schema));
-    Ok(contracts::asyncapi::document("The shop's events", schemas, &services()?))
+    Ok(sagamesh_contracts::asyncapi::document("The shop's events", schemas, &services()?))
 }

@@ -1,6 +1,6 @@
 //! The shop's catalogue, read from the committed files in `catalogue/`.
 
-pub use contracts::catalogue::{Action, EventEntry, Reaction, ServiceEntry};
+pub use sagamesh_contracts::catalogue::{Action, EventEntry, Reaction, ServiceEntry};
 
 const FILES: [(&str, &str); 4] = [
     ("orders", include_str!("../catalogue/orders.json")),

@@ -1,9 +1,11 @@
 //! The list of the shop's events.
 
-pub use contracts::contract::{Contract, EventDeclaration, TwinDeclaration, declare, never_null, qualified_name, twin};
+pub use sagamesh_contracts::contract::{
+    Contract, EventDeclaration, TwinDeclaration, declare, never_null, qualified_name, twin,
+};
 
 use crate::{
-    InventoryFailed, InventoryReleased, InventoryReserved, OrderCancelled, OrderConfirmed, OrderCreated,
+    InventoryFailed, InventoryReleased, InventoryReserved, OrderCancelled, OrderConfirmed, OrderCreated, OrderOverdue,
     PaymentDeclined, PaymentProcessed, RefundIssued,
 };
 
@@ -13,6 +15,7 @@ pub fn all() -> Vec<EventDeclaration> {
         declare::<OrderCreated>(),
         declare::<OrderConfirmed>(),
         declare::<OrderCancelled>(),
+        declare::<OrderOverdue>(),
         declare::<PaymentProcessed>(),
         declare::<PaymentDeclined>(),
         declare::<RefundIssued>(),

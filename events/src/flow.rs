@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-pub use contracts::flow::{Flow, Step};
+pub use sagamesh_contracts::flow::{Flow, Step};
 
 use crate::{
     InventoryFailed, InventoryReleased, InventoryReserved, OrderCancelled, OrderConfirmed, OrderCreated,

@@ -2,7 +2,7 @@
 
 pub mod v1;
 
-use contracts::{Event, open_enum};
+use sagamesh_contracts::{Event, open_enum};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;

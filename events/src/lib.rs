@@ -21,8 +21,8 @@ pub mod payments;
 mod sku;
 
 pub use contract::{Contract, EventDeclaration, TwinDeclaration, all, declare, published, qualified_name, twin};
-pub use contracts::{Currency, Money, MoneyError, Outcome, OutcomeKind, money};
 pub use inventory::{FailureReason, InventoryFailed, InventoryReleased, InventoryReserved, Shortage, StockLine};
-pub use orders::{CancelReason, OrderCancelled, OrderConfirmed, OrderCreated, OrderLine};
+pub use orders::{CancelReason, OrderCancelled, OrderConfirmed, OrderCreated, OrderLine, OrderOverdue};
 pub use payments::{DeclineReason, PaymentDeclined, PaymentProcessed, RefundIssued, RefundReason};
+pub use sagamesh_contracts::{Currency, Money, MoneyError, Outcome, OutcomeKind, money};
 pub use sku::{Sku, SkuError};

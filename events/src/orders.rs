@@ -1,6 +1,6 @@
 //! The events that the orders service publishes.
 
-use contracts::{Event, open_enum};
+use sagamesh_contracts::{Event, open_enum};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
@@ -39,6 +39,14 @@ pub struct OrderLine {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema, Event)]
 #[event(domain = "orders", key = order_id, end)]
 pub struct OrderConfirmed {
+    /// The order, also the key and the correlation id.
+    pub order_id: Uuid,
+}
+
+/// The order's deadline has passed. If it is still pending, it is cancelled.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema, Event)]
+#[event(domain = "orders", key = order_id)]
+pub struct OrderOverdue {
     /// The order, also the key and the correlation id.
     pub order_id: Uuid,
 }

@@ -1,6 +1,6 @@
 //! The events that the payments service publishes.
 
-use contracts::{Event, open_enum};
+use sagamesh_contracts::{Event, open_enum};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;

@@ -1,4 +1,4 @@
-# The platform on a NATS cluster of three, with a team's consumer beside those of the shop. It needs the Prometheus operator.
+# The platform on a NATS cluster of three, with a team's consumer. It needs the Prometheus operator.
 nats:
   url: nats://nats.nats.svc:4222
   existingSecret: operator-nats

@@ -4,8 +4,6 @@ global:
 server:
   enabled: true
   minNodes: 3
-provisioning:
-  shop: false
 toolbox:
   enabled: true
 observer:

@@ -2,7 +2,5 @@
 global:
   devStack:
     enabled: true
-provisioning:
-  shop: false
 toolbox:
   enabled: true

@@ -1,6 +1,6 @@
 # Migrations before anything changes, by a role of their own, and as many pods as the processor time asks for.
 image:
-  repository: event-mesh/payments
+  repository: sagamesh/payments
 nats:
   url: nats://nats.nats.svc:4222
   existingSecret: payments-nats

@@ -1,7 +1,7 @@
 # A service with everything that is asked of it in production. The database is that of postgres-cluster.yaml. It needs KEDA and the
 # Prometheus operator.
 image:
-  repository: event-mesh/orders
+  repository: sagamesh/orders
 nats:
   url: nats://nats.nats.svc:4222
   existingSecret: orders-nats

@@ -15,7 +15,7 @@ image:
   # -- Image registry. Defaults to `global.imageRegistry`.
   registry: ""
   # -- Image name of `meshctl`.
-  repository: event-mesh/meshctl
+  repository: sagamesh/meshctl
   # -- Image tag. Defaults to the chart's `appVersion`.
   tag: ""
   # -- Image digest, `sha256:` and 64 hex digits. Overrides the tag.
@@ -121,9 +121,7 @@ provisioning:
   maxBytes: null
   # -- Bytes that each bucket without a `max_bytes` of its own may hold, for a NATS account that requires a limit of every stream.
   bucketMaxBytes: null
-  # -- Whether the mesh has the example shop's consumers, buckets and users. Set it to false for any other project.
-  shop: true
-  # -- Shop services that are not installed, such as `notifications`. Their consumers and buckets are not created; existing ones stay.
+  # -- Services of a parent chart, such as `shop`, that are not installed. Their consumers and buckets are not created; existing ones stay.
   without: []
   # -- Teams' durable consumers by service name, in the JetStream API's format. `filter_subjects` is required; other fields default to those
   # in `nats/consumers/`. Each gets `mesh.order`, and `mesh.key_order` unless `buckets` has `inbox_NAME`; its `metadata` overrides them.
@@ -321,9 +319,9 @@ extraObjects: []
 # The servers of `global.devStack.enabled`.
 # To change the size of a volume, delete its StatefulSet and the volume, with the data.
 devStack:
-  # -- Services that get a database, and a Secret that their chart finds. Defaults to the shop's, with `provisioning.shop`.
+  # -- Services that get a database, and a Secret that their chart finds.
   # Names added after the first install get no database.
-  databases: null
+  databases: []
   # -- A project's services to install in the same release, each with a database. A value is the text of the service's file in
   # helm/values/, so pass it as `--set-file devStack.services.NAME=FILE`.
   services: {}

@@ -13,7 +13,7 @@ image:
   registry: ""
   # -- Image name, required. Its entry point must be the service's program, unless you set `command`.
   repository: ""
-  # -- Image tag. It or `digest` is required, except for an image below `event-mesh/`, which defaults to the chart's `appVersion`. In a
+  # -- Image tag. It or `digest` is required, except for an image below `sagamesh/`, which defaults to the chart's `appVersion`. In a
   # file, quote it: YAML reads 1.0 as 1.
   tag: ""
   # -- Image digest, `sha256:` and 64 hex digits. Overrides the tag.
@@ -122,8 +122,8 @@ provisioning:
     # -- Registry of `meshctl`. Defaults to `global.imageRegistry`, else to `image.registry`.
     registry: ""
     # -- Its image name.
-    repository: event-mesh/meshctl
-    # -- Its tag. Defaults to the chart's `appVersion`, or to `image.tag` for an image below `event-mesh/`.
+    repository: sagamesh/meshctl
+    # -- Its tag. Defaults to the chart's `appVersion`, or to `image.tag` for an image below `sagamesh/`.
     tag: ""
     # -- Its digest. Overrides the tag.
     digest: ""
@@ -150,7 +150,7 @@ migrations:
 relay:
   # -- Where the relay runs: in every pod of the service (`inside`) or in its own Deployment (`deployment`).
   mode: inside
-  # -- The name of a service in another language. With `event-mesh/sidecar` as its `image`, this release migrates and relays its outbox.
+  # -- The name of a service in another language. With `sagamesh/sidecar` as its `image`, this release migrates and relays its outbox.
   of: ""
   # -- Pods of that Deployment.
   replicaCount: 2
@@ -192,7 +192,7 @@ sidecar:
   image:
     # -- Registry of the sidecar. Defaults to `global.imageRegistry`, else to `image.registry`.
     registry: ""
-    # -- Its image name. Defaults to `event-mesh/sidecar`.
+    # -- Its image name. Defaults to `sagamesh/sidecar`.
     repository: ""
     # -- Its tag. Defaults to the chart's `appVersion`.
     tag: ""

@@ -21,6 +21,9 @@ mesh:
   provisioning:
     # -- Services that are not installed and get no consumer. Remove a service from this list when you enable it.
     without: [notifications]
+  devStack:
+    # -- The databases of a trial.
+    databases: [orders, payments, inventory]
 
 # The values of the chart service, for each of them.
 orders:
@@ -28,7 +31,7 @@ orders:
   enabled: true
   image:
     # -- Name of its image.
-    repository: event-mesh/orders
+    repository: sagamesh/orders
   # -- Its extra environment variables.
   extraEnv:
     - name: ORDERS_FLOW_DEADLINE_SECONDS
@@ -39,21 +42,21 @@ payments:
   enabled: true
   image:
     # -- Name of its image.
-    repository: event-mesh/payments
+    repository: sagamesh/payments
 
 inventory:
   # -- Whether it is installed. Outside a trial it needs INVENTORY_API_TOKEN, in `extraEnv` or from the Secret `inventory-env`.
   enabled: true
   image:
     # -- Name of its image.
-    repository: event-mesh/inventory
+    repository: sagamesh/inventory
 
 notifications:
   # -- Whether it is installed. It needs a mail server, see `extraEnv`, and its consumer: see `mesh.provisioning.without`.
   enabled: false
   image:
     # -- Name of its image.
-    repository: event-mesh/notifications
+    repository: sagamesh/notifications
   database:
     # -- It has no database: its state is in NATS buckets.
     enabled: false

@@ -8,8 +8,8 @@ use acceptance::shop::{End, Replica, Service, Shop, Workload};
 use anyhow::{Context, Result, ensure};
 use futures_util::StreamExt;
 use futures_util::future::{try_join_all, try_join3};
+use sagamesh_testkit::wait;
 use serde_json::Value;
-use testkit::wait;
 use uuid::Uuid;
 
 use crate::{ACK_WAIT, run, shop};

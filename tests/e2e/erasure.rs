@@ -9,9 +9,9 @@ use acceptance::shop::{End, Forged, Service, Shop, order_request};
 use anyhow::{Result, ensure};
 use async_nats::jetstream;
 use futures_util::TryStreamExt;
+use sagamesh_testkit::wait;
 use serde_json::{Value, json};
 use sqlx::{AssertSqlSafe, Connection, PgConnection};
-use testkit::wait;
 use uuid::Uuid;
 
 use crate::{run, shop};

@@ -9,9 +9,9 @@ use axum::body::Bytes;
 use reqwest::Method;
 use rig::observer::{self, Api, TOKENS};
 use rig::{Dev, PATIENCE, Project, execute, http, until};
+use sagamesh_testkit::wait;
 use serde_json::json;
 use sqlx::AssertSqlSafe;
-use testkit::wait;
 use tokio::net::TcpListener;
 
 const SERVICES: [&str; 3] = ["python", "typescript", "rust"];
@@ -114,7 +114,7 @@ async fn project(planted: &Planted) -> Project {
     project
         .env("SMS_URL", format!("http://sms.invalid/send?appid={}", planted.key_in_url))
         .env("SMS_KEY", &planted.key_in_variable)
-        .env("MESH_LOG", "info,mesh=debug")
+        .env("MESH_LOG", "info,sagamesh=debug")
         .env("OTEL_BSP_SCHEDULE_DELAY", "100")
 }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use acceptance::shop::{Service, Shop, Workload};
 use anyhow::{Result, ensure};
 use futures_util::future::try_join_all;
-use testkit::{Direction, wait};
+use sagamesh_testkit::{Direction, wait};
 
 use crate::{ACK_WAIT, run, shop};
 

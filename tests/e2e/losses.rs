@@ -8,8 +8,8 @@ use acceptance::checker::Stored;
 use acceptance::shop::{Service, Shop, Workload};
 use anyhow::{Result, ensure};
 use futures_util::future::try_join_all;
+use sagamesh_testkit::{StoreCopy, wait};
 use serde_json::Value;
-use testkit::{StoreCopy, wait};
 use uuid::Uuid;
 
 use crate::sweep::{REPUBLISH, wait_for_death};

@@ -2,8 +2,8 @@
 
 use acceptance::shop::{Forged, Service, Shop, Workload};
 use anyhow::{Result, ensure};
+use sagamesh_testkit::wait;
 use serde_json::{Value, json};
-use testkit::wait;
 use uuid::Uuid;
 
 use crate::sweep::{HIT_LIMIT, REDRIVE, wait_for_death};

@@ -88,9 +88,9 @@ fn open_orders_in_a_backup_end_as_before_instead_of_timing_out() -> Result<()> {
         let servers = shop.servers();
         meshctl(&shop, &["streams", "apply", "--dir", &servers.declarations().to_string_lossy()]).await?;
         // Simulate a backup that is older than the deadlines, which are one hour in this shop.
-        let age = "update flow_state set deadline_at = deadline_at - interval '1 day' where stage = 'open'";
+        let age = "update mesh.scheduled set due_at = due_at - interval '1 day'";
         servers.execute(Service::Orders, age.to_owned()).await?;
-        let overdue = "select count(*) from flow_state where stage = 'open' and deadline_at <= now()";
+        let overdue = "select count(*) from mesh.scheduled where due_at <= now()";
         let overdue = usize::try_from(servers.count(Service::Orders, overdue).await?)?;
         ensure!(open > 0 && overdue == open, "{open} orders were open, {overdue} are overdue in the backup");
         orders.up();

@@ -7,9 +7,9 @@ use acceptance::program::ORDERS_NEXT;
 use acceptance::shop::{Flow, Replica, Service, Shop, Workload};
 use anyhow::{Context, Result, ensure};
 use nkeys::KeyPair;
+use sagamesh_testkit::{Nats, NatsOptions, wait};
 use serde_json::{Value, json};
 use sqlx::{Connection, PgConnection};
-use testkit::{Nats, NatsOptions, wait};
 
 use crate::{ACK_WAIT, run, shop};
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use acceptance::shop::{Placed, Replica, Service, Shop, Workload};
 use anyhow::{Context, Result, ensure};
-use testkit::wait;
+use sagamesh_testkit::wait;
 
 /// The points after which only a key or an id keeps work from being done twice. The quick tests sweep these.
 pub(crate) const BEFORE_AN_ACKNOWLEDGEMENT: &[&str] =

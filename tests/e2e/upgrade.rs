@@ -20,9 +20,9 @@ use async_nats::jetstream;
 use async_nats::jetstream::consumer::PullConsumer;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use meshctl::outcome::Outcome;
+use sagamesh_testkit::wait;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use testkit::wait;
 use uuid::Uuid;
 
 use crate::mail_letters::meshctl;
@@ -91,7 +91,7 @@ fn has_projects(release: &Path) -> bool {
 
 /// Today's capture of an order holds the request that the release has recorded for it.
 async fn ensure_request_is_captured(shop: &Shop, reply: &str) -> Result<()> {
-    let (reply, folder) = (serde_json::from_str::<Value>(reply)?, testkit::scratch::dir("capture")?);
+    let (reply, folder) = (serde_json::from_str::<Value>(reply)?, sagamesh_testkit::scratch::dir("capture")?);
     let (order_id, file) = (reply["order_id"].as_str().context("an order")?, folder.path().join("order.jsonl"));
     meshctl(shop, &["capture", order_id, "--output", &file.to_string_lossy()]).await?;
     let capture = fs::read_to_string(file)?;

@@ -1,8 +1,8 @@
 //! `explore` passes the sound project in `tests/projects/planted`, and finds each bug that is planted in it, with no check in SQL.
 
 use rig::{PATIENCE, Project};
+use sagamesh_testkit::{ChildProcess, wait};
 use serde_json::{Value, json};
-use testkit::{ChildProcess, wait};
 
 use crate::suite::explored::{copy_of, set};
 use crate::suite::language::succeeds;

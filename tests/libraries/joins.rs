@@ -1,7 +1,7 @@
 //! Checks Rust's join against the cases that the libraries' own tests use, so that all three decide and store the same.
 
-use mesh::prelude::Join;
 use rig::checkout;
+use sagamesh::prelude::Join;
 use serde_json::{Value, json};
 
 /// The fields of a call's decision that are neither false nor empty; `None` if it is rejected.

@@ -131,7 +131,7 @@ async fn a_project_of_each_release_becomes_like_a_new_one() {
             let upgraded = essentials(&project.root);
             let expected = essentials(&new.root.join(language).join("travel"));
             for name in expected.keys().chain(upgraded.keys()) {
-                let remedy = "teach `upgrade` this change, as authoring's scaffold/upgrade.rs says";
+                let remedy = "teach `upgrade` this change, as scaffold's generate/upgrade.rs says";
                 assert_eq!(upgraded.get(name), expected.get(name), "{name} of {release:?} in {language}: {remedy}");
             }
         }
@@ -272,12 +272,8 @@ async fn nothing_is_written_without_consent_or_to_a_newer_project() {
 #[tokio::test]
 async fn each_package_keeps_the_way_in_which_it_gets_its_library() {
     let project = unpack(Project::without_cargo(), RELEASE_0_3, "rust").await;
-    let published = |version: &str| {
-        format!(
-            "[workspace.dependencies]\nmesh = {{ package = 'sagamesh', version = \"={version}\" }} # ours\nother = '0.3.0'\n"
-        )
-    };
-    project.write("Cargo.toml", &published("0.3.0"));
+    let manifest = |dependency: &str| format!("[workspace.dependencies]\n{dependency} # ours\nother = '0.3.0'\n");
+    project.write("Cargo.toml", &manifest(r#"mesh = { package = 'sagamesh', version = "=0.3.0" }"#));
     for (name, program) in [("packed", "node"), ("pinned", "python")] {
         let table = format!("[services.{name}]\ndirectory = '{name}'\nsubscribers = 'generated.toml'");
         let commands = format!("command = ['{program}']\ndescribe = ['{program}']");
@@ -290,7 +286,7 @@ async fn each_package_keeps_the_way_in_which_it_gets_its_library() {
     project.write(&format!("release/{packed}"), "new");
 
     upgrade(&project, "--mesh release").await;
-    assert_eq!(project.read("Cargo.toml"), published(VERSION));
+    assert_eq!(project.read("Cargo.toml"), manifest(&format!(r#"sagamesh = {{ version = "={VERSION}" }}"#)));
     assert_eq!(project.read("pinned/requirements.txt"), format!("sagamesh[django]=={VERSION}\n"));
     assert!(project.read("packed/package.json").contains(&packed));
     let vendor = project.root.join("packed/vendor");

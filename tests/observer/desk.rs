@@ -4,21 +4,21 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::time::Duration;
 
-use mesh::config::Config;
-use mesh::prelude::*;
-use mesh::testing::{Running, migrate};
 use rig::{Project, checkout};
+use sagamesh::config::Config;
+use sagamesh::prelude::*;
+use sagamesh::testing::{Running, migrate};
+use sagamesh_testkit::TestDatabase;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use testkit::TestDatabase;
 
 use crate::fixtures::{self, Bare};
 
 pub(crate) const GUEST: &str = "ann@example.org";
 
 /// Seats are held until the order is paid.
-#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema, contracts::Event)]
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema, sagamesh_contracts::Event)]
 #[event(domain = "desk", key = order, entry, rests)]
 struct Held {
     order: String,
@@ -31,21 +31,21 @@ struct Held {
 }
 
 /// The order is paid.
-#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema, contracts::Event)]
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema, sagamesh_contracts::Event)]
 #[event(domain = "desk", key = order)]
 struct Paid {
     order: String,
 }
 
 /// The time to pay is over.
-#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema, contracts::Event)]
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema, sagamesh_contracts::Event)]
 #[event(domain = "desk", key = order)]
 struct Expired {
     order: String,
 }
 
 /// An operator wants the order cancelled.
-#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema, contracts::Event)]
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema, sagamesh_contracts::Event)]
 #[event(domain = "desk", key = order, offered)]
 struct CancellationRequested {
     order: String,
@@ -54,14 +54,14 @@ struct CancellationRequested {
 }
 
 /// The order has its seats.
-#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema, contracts::Event)]
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema, sagamesh_contracts::Event)]
 #[event(domain = "desk", key = order, end)]
 struct Confirmed {
     order: String,
 }
 
 /// The order will not get its seats.
-#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema, contracts::Event)]
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema, sagamesh_contracts::Event)]
 #[event(domain = "desk", key = order, failure, end)]
 struct Cancelled {
     order: String,
@@ -138,7 +138,7 @@ pub(crate) struct Desk {
 impl Desk {
     pub(crate) async fn start() -> Self {
         let project = project().await;
-        let migrated = testkit::database("desk", |url: String| async move { migrate(&service(), &url).await });
+        let migrated = sagamesh_testkit::database("desk", |url: String| async move { migrate(&service(), &url).await });
         let (mesh, database) = tokio::join!(Bare::of(&project.root), migrated);
         let database = database.unwrap();
         let mut config = Config::new(database.url().parse().unwrap(), mesh.nats.url());

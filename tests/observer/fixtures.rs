@@ -10,9 +10,9 @@ use project::nats::Declaration;
 use project::permissions::{self, OBSERVER, OPERATOR};
 use rig::observer::{Api, database, observe};
 use rig::{Project, checkout};
+use sagamesh_testkit::{ChildProcess, Nats, NatsOptions, TestDatabase};
 use sandbox::users::nats_users;
 use serde_json::{Value, json};
-use testkit::{ChildProcess, Nats, NatsOptions, TestDatabase};
 use uuid::Uuid;
 
 use crate::MESHCTL;
@@ -144,7 +144,7 @@ impl Event {
     }
 }
 
-/// A copy of the shop's project, whose services `meshctl` runs itself, so that nothing has to be built.
+/// A copy of the shop's project, with the programs that were last built, so that nothing has to be built.
 pub(crate) fn project() -> Project {
     let project = Project::new("shop");
     let mut copy = std::process::Command::new("cp");
@@ -153,10 +153,9 @@ pub(crate) fn project() -> Project {
     let mut file: toml::Table = std::fs::read_to_string(checkout("mesh.toml")).unwrap().parse().unwrap();
     for (name, service) in file["services"].as_table_mut().unwrap() {
         let service = service.as_table_mut().unwrap();
-        service.insert("command".to_owned(), vec![MESHCTL].into());
-        service.insert("migrate".to_owned(), vec![MESHCTL, "migrate"].into());
-        let env = service.entry("env").or_insert(toml::Table::new().into());
-        env.as_table_mut().unwrap().insert("MESHCTL_SHOP_SERVICE".to_owned(), name.as_str().into());
+        let program = rig::last_built(name).display().to_string();
+        service.insert("command".to_owned(), vec![program.as_str()].into());
+        service.insert("migrate".to_owned(), vec![program.as_str(), "migrate"].into());
     }
     project.write("mesh.toml", &file.to_string());
     project

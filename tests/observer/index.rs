@@ -2,9 +2,9 @@
 
 use async_nats::jetstream;
 use rig::PATIENCE;
+use sagamesh_testkit::wait;
 use serde_json::{Value, json};
 use sqlx::{Connection, PgConnection};
-use testkit::wait;
 
 use crate::fixtures::{Bare, Event, each, meshctl};
 

@@ -207,7 +207,7 @@ fn random_messages(random: &mut fastrand::Rng) -> Vec<RecordedEvent> {
 
 #[test]
 fn an_outline_agrees_with_the_timeline_of_all_messages() {
-    let declared: Vec<contracts::flow::Flow> =
+    let declared: Vec<sagamesh_contracts::flow::Flow> =
         serde_json::from_slice(&std::fs::read(checkout("events/flows.json")).unwrap()).unwrap();
     let (kinds, flow_id) = (Kinds::new(&[], &declared, BTreeSet::new()), ids::flow(KEY));
     let now: Timestamp = Event::created(KEY, 0).metadata.time;

@@ -4,8 +4,8 @@ use std::process::Stdio;
 
 use rig::observer::{database, observe};
 use rig::{PATIENCE, checkout};
+use sagamesh_testkit::{Direction, NatsCluster, NatsOptions, Proxy, StoreCopy, wait};
 use serde_json::Value;
-use testkit::{Direction, NatsCluster, NatsOptions, Proxy, StoreCopy, wait};
 use tokio::io::{AsyncBufReadExt, BufReader, Lines};
 use tokio::process::{Child, ChildStdout, Command};
 use tokio::time::timeout;

@@ -1,8 +1,8 @@
 //! Tests flows with many parts in `meshctl flows` and in the observer.
 
-use mesh::config::Config;
-use mesh::testing::{Running, migrate};
 use rig::{json_in, until_printed};
+use sagamesh::config::Config;
+use sagamesh::testing::{Running, migrate};
 use serde_json::{Value, json};
 use uuid::Uuid;
 
@@ -48,8 +48,9 @@ async fn printed(mesh: &Bare, arguments: &[&str], expected: &str) -> (i32, Strin
 #[tokio::test]
 async fn one_dead_letter_among_fifty_parts_is_named_and_outlasts_the_end_of_its_flow() {
     let (mesh, service) = (mesh().await, || orders::service(orders::Settings::default()));
-    let database =
-        testkit::database("orders", |url: String| async move { migrate(&service(), &url).await }).await.unwrap();
+    let database = sagamesh_testkit::database("orders", |url: String| async move { migrate(&service(), &url).await })
+        .await
+        .unwrap();
     let mut config = Config::new(database.url().parse().unwrap(), mesh.nats.url());
     config.process.listen = ([127, 0, 0, 1], 0).into();
     config.process.nats_creds = Some(mesh.nats.creds_file("orders").unwrap().into());

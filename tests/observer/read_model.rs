@@ -3,8 +3,8 @@
 use futures_util::StreamExt;
 use rig::PATIENCE;
 use rig::observer::Api;
+use sagamesh_testkit::StoreCopy;
 use serde_json::{Value, json};
-use testkit::StoreCopy;
 
 use crate::fixtures::{Bare, Event, each, project};
 

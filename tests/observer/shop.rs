@@ -7,8 +7,8 @@ use project::permissions::inbox_prefix;
 use rig::observer::{Api, TOKENS, database, observe};
 use rig::{Dev, PATIENCE};
 use rustix::process::{Pid, Signal, kill_process};
+use sagamesh_testkit::{ChildProcess, TestDatabase, wait};
 use serde_json::{Value, json};
-use testkit::{ChildProcess, TestDatabase, wait};
 use uuid::Uuid;
 
 use crate::fixtures::{CUSTOMER, Event, each, meshctl, project};
@@ -35,7 +35,7 @@ impl Shop {
     /// Places orders, and fails unless each ends as expected.
     async fn load(&self, orders: &str) {
         let mix = "confirmed=3,declined=1,out_of_stock=1,cancelled=1";
-        self.run(&["load", "--count", orders, "--rate", "30", "--customers", "4", "--mix", mix], &[0]).await;
+        self.dev.shop().expect(0, &format!("load --count {orders} --rate 30 --customers 4 --mix {mix}")).await;
     }
 
     async fn observe(&self, database: &TestDatabase, flags: &[&str]) -> (ChildProcess, Api) {

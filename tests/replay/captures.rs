@@ -2,11 +2,11 @@
 
 use std::fs;
 
-use mesh::testing::TestBed;
 use rig::{checkout, each, until};
+use sagamesh::testing::TestBed;
+use sagamesh_testkit::{Postgres, PostgresOptions};
 use serde_json::{Value, json};
 use sqlx::PgPool;
-use testkit::{Postgres, PostgresOptions};
 
 use crate::project::{self, SHOP, flow, lines};
 
@@ -69,7 +69,7 @@ async fn the_shop_passes_under_duplicates_reordering_and_crashes() {
 
 #[tokio::test]
 async fn one_call_replays_a_file_against_one_service_without_a_broker() {
-    type Build = fn() -> mesh::Service;
+    type Build = fn() -> sagamesh::Service;
     let services: [(&str, Build); 4] = [
         ("orders", || orders::service(orders::Settings::default())),
         ("payments", payments::service),
@@ -77,8 +77,8 @@ async fn one_call_replays_a_file_against_one_service_without_a_broker() {
         ("loyalty", loyalty::service),
     ];
     for (name, service) in services {
-        let migrate = |url: String| async move { mesh::testing::migrate(&service(), &url).await };
-        let database = testkit::database(name, migrate).await.unwrap();
+        let migrate = |url: String| async move { sagamesh::testing::migrate(&service(), &url).await };
+        let database = sagamesh_testkit::database(name, migrate).await.unwrap();
         for file in all() {
             let bed = TestBed::new(service(), database.pool().clone());
             bed.replay(&file).await.unwrap();

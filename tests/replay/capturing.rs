@@ -7,12 +7,12 @@ use std::time::Duration;
 use client::broker::Broker;
 use client::target::{DevRecord, Target};
 use events::{Currency, Money, OrderCreated, OrderLine, Sku};
-use meshctl::shop::demo_data::{PLENTY, POOR, RICH, SOLD_OUT};
-use meshctl::shop::http::{NewLine, NewOrder, Shop};
 use rig::{Dev, Project, each};
+use sagamesh_testkit::wait;
 use serde_json::{Value, json};
+use shop::demo_data::{PLENTY, POOR, RICH, SOLD_OUT};
+use shop::http::{NewLine, NewOrder, Shop};
 use sqlx::PgPool;
-use testkit::wait;
 use uuid::Uuid;
 
 use crate::project::{self, lines};
@@ -141,7 +141,7 @@ impl Mesh {
         let _still = self.hold("inventory");
         let order = self.place(RICH, PLENTY, 1_999, "EUR").await;
         self.until(order, "payments.payment_processed").await;
-        let overdue = sqlx::query("update flow_state set deadline_at = now() where order_id = $1");
+        let overdue = sqlx::query("update mesh.scheduled set due_at = now() where flow_id = $1");
         overdue.bind(order).execute(&self.orders).await.unwrap();
         self.until(order, "payments.refund_issued").await;
         order
@@ -158,7 +158,7 @@ impl Mesh {
         let (order_id, total) = (Uuid::from_u128(0xf4ee), Money::new(0, Currency::parse("EUR").unwrap()).unwrap());
         let lines = vec![OrderLine { sku: Sku::parse(PLENTY).unwrap(), quantity: 1, unit_price: total }];
         let created = OrderCreated { order_id, customer_id: RICH, total, lines };
-        let raw = mesh::testing::message(&created, Uuid::from_u128(0xf4ee1)).unwrap();
+        let raw = sagamesh::testing::message(&created, Uuid::from_u128(0xf4ee1)).unwrap();
         let orders = async_nats::jetstream::new(self.as_orders().await);
         let mut headers = async_nats::HeaderMap::new();
         raw.headers.iter().for_each(|(name, value)| headers.append(name.as_str(), value.as_str()));

@@ -93,7 +93,7 @@ async fn a_missing_tombstone_is_found_each_time_and_kept_as_a_test() {
     assert_eq!(find().await, find().await);
     project.expect(0, &["replay", SAVED]).await;
 
-    let (_database, fixed) = mesh::testing::TestBed::start(payments::service()).await.unwrap();
+    let (_database, fixed) = sagamesh::testing::TestBed::start(payments::service()).await.unwrap();
     let differs = fixed.replay(project.path(SAVED)).await.unwrap_err().to_string();
     assert!(differs.contains("payments.payment_declined.v1"), "{differs}");
     project::shop().expect(0, &["explore", &project.path(SAVED), "--budget", "20"]).await;

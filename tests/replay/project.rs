@@ -53,6 +53,8 @@ pub(crate) fn without_key_order(project: Project) -> Project {
 }
 
 pub(crate) fn with_payments(payments: &str) -> Project {
+    let manifest = fs::read_to_string(checkout("mesh.toml")).unwrap();
+    let demo = &manifest[manifest.find("[[demo.requests]]").unwrap()..];
     let others = format!(
         r#"
         [services.notifications]
@@ -63,8 +65,7 @@ pub(crate) fn with_payments(payments: &str) -> Project {
         NOTIFICATIONS_FROM = "shop@shop.example"
         NOTIFICATIONS_CUSTOMER_DOMAIN = "customers.example"
         NOTIFICATIONS_FILE_DIR = "{{data}}/mails/"
-        [demo]
-        built_in = "shop"
+        {demo}
         "#
     );
     of_services(

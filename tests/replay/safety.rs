@@ -7,8 +7,8 @@ use std::os::unix::fs::symlink;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
+use sagamesh_testkit::wait;
 use serde_json::Value;
-use testkit::wait;
 
 use crate::project::{self, flow, lines};
 

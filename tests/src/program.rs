@@ -45,7 +45,7 @@ fn become_service(mut arguments: impl Iterator<Item = OsString>) -> ExitCode {
     }
 }
 
-fn run_orders(release: fn(orders::Settings) -> mesh::Service) -> ExitCode {
+fn run_orders(release: fn(orders::Settings) -> sagamesh::Service) -> ExitCode {
     run(async {
         match orders::Settings::from_environment() {
             Ok(settings) => release(settings).clock(clock()).main().await,

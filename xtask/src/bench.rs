@@ -17,7 +17,7 @@ impl Bench {
     pub(crate) fn run(&self) -> anyhow::Result<()> {
         let mut cargo = tree::cargo(&["run", "--quiet", "--package", "bench"]);
         // The benchmark is also the sidecar, which a release builds with this feature.
-        cargo.args(["--release", "--features", "mesh/shared-features", "--"]).args(&self.arguments);
+        cargo.args(["--release", "--features", "sagamesh/shared-features", "--"]).args(&self.arguments);
         tree::run(&mut cargo)
     }
 }

@@ -45,7 +45,7 @@ mod tests {
 
     #[test]
     fn a_change_counts_as_markdown_only_against_a_known_base() {
-        let folder = testkit::scratch::dir("repository").unwrap();
+        let folder = sagamesh_testkit::scratch::dir("repository").unwrap();
         let repository = folder.path();
         let only_markdown = |base| only_markdown_since(repository, base).unwrap();
         git_in(repository, &["init"]).unwrap();

@@ -4,7 +4,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
-use testkit::install;
+use sagamesh_testkit::install;
 
 use crate::steps::{self, Step, clippy, own};
 use crate::suite::Report;
@@ -17,7 +17,9 @@ const CLIPPY: Step = ("lints", || clippy("--workspace --all-targets --test *"));
 /// checked twice.
 const LINTS: &[Step] = &[
     // Also lints `mesh` as a user's service builds it: without `testing` and `failpoints`.
-    ("lints without the shop", || clippy("-p meshctl -p mesh --no-default-features --features shared-features")),
+    ("lints without the features of tests", || {
+        clippy("-p sagamesh-meshctl -p sagamesh --no-default-features --features shared-features")
+    }),
     ("scripts", scripts::check),
 ];
 

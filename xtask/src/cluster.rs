@@ -35,7 +35,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, ensure};
 use clap::ValueEnum;
-use testkit::install::{self, HelmMajor, KubernetesPrograms};
+use sagamesh_testkit::install::{self, HelmMajor, KubernetesPrograms};
 use tokio::runtime::Runtime;
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -46,7 +46,7 @@ use stages::Stage;
 /// Arguments of `cargo xtask cluster`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Cluster {
-    /// Take the programs from this folder instead of building them: meshctl and sidecar, and for the shop its four services and loyalty
+    /// Take the programs from this folder instead of building them: meshctl and sidecar, and for the shop its four services, shop and loyalty
     ///
     /// A static program gets the image that a release has. Any other gets one with its libraries. No size is checked.
     #[arg(long, value_name = "DIR")]
@@ -108,7 +108,7 @@ impl Cluster {
 
     async fn run_outside(&self, tools: &Tools, state: &Path) -> anyhow::Result<()> {
         // The SMTP server installs its libraries on first start, and the namespaces have no network access.
-        drop(testkit::Smtp::start().await?);
+        drop(sagamesh_testkit::Smtp::start().await?);
         let (mut interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
         let settings = Settings::read();
         let cgroups = Cgroups::create()?;

@@ -11,7 +11,7 @@ const TARGETS: [Target; 2] = [Target::MacArm, Target::LinuxArm];
 const PROFILE: [(&str, &str); 4] = [("INHERITS", "release"), ("OPT_LEVEL", "0"), ("DEBUG", "false"), ("LTO", "off")];
 
 pub(crate) fn run() -> anyhow::Result<()> {
-    let scratch = testkit::scratch::dir("cross")?;
+    let scratch = sagamesh_testkit::scratch::dir("cross")?;
     tree::run(&mut tree::cargo(&["build", "--locked", "--workspace", "--bin", "meshctl"]))?;
     let mut init = Command::new(tree::target().join("debug/meshctl"));
     tree::output(init.args(["init", "travel", "--mesh"]).arg(tree::root()).current_dir(scratch.path()))?;
@@ -45,7 +45,7 @@ mod tests {
                 "crates/testkit/src/process/limits.rs",
                 "crates/testkit/src/process/tree.rs"
             ],
-            "macOS has no /proc: use `testkit::process`"
+            "macOS has no /proc: use `sagamesh_testkit::process`"
         );
     }
 }

@@ -1,4 +1,4 @@
-//! Builds the release archive: the programs, packaged charts, completions, licence, and the sources and packed libraries that projects
+//! Builds the release archive: `meshctl`, packaged charts, completions, licence, and the sources and packed libraries that projects
 //! created by `meshctl init` depend on.
 
 pub(crate) mod libraries;
@@ -9,9 +9,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::Context;
-use testkit::install::{self, HelmMajor};
+use sagamesh_testkit::install::{self, HelmMajor};
 
-use crate::image::PROGRAMS;
 use crate::portable::Target;
 use crate::tree::{self, with_folder};
 use programs::Build;
@@ -38,7 +37,7 @@ pub(crate) struct Dist {
 
 impl Dist {
     pub(crate) fn run(&self) -> anyhow::Result<()> {
-        let staging = testkit::scratch::dir("dist")?;
+        let staging = sagamesh_testkit::scratch::dir("dist")?;
         let name = stage(staging.path(), Build::for_this_machine(self.debug))?;
         let out = std::path::absolute(self.out.clone().unwrap_or_else(|| tree::target().join("dist")))?;
         let file = pack(staging.path(), &name, &out, self.debug)?;
@@ -55,7 +54,7 @@ pub(crate) fn stage(staging: &Path, build: Build) -> anyhow::Result<String> {
     let prefix = staging.join(&name);
     // Run the quick steps first, so that they fail before the long build.
     stage_data(&prefix)?;
-    programs::install(&PROGRAMS, &prefix.join("bin"), build)?;
+    programs::install(&["meshctl"], &prefix.join("bin"), build)?;
     libraries::pack(&prefix)?;
     for (shell, file) in COMPLETIONS {
         let script = tree::output(Command::new(prefix.join("bin/meshctl")).args(["completions", shell]))?;
@@ -64,7 +63,7 @@ pub(crate) fn stage(staging: &Path, build: Build) -> anyhow::Result<String> {
     Ok(name)
 }
 
-/// Does the same for another platform, with the data of the archive in `own`. Its only program is `meshctl`, which can run the others.
+/// Does the same for another platform, with the data of the archive in `own`.
 pub(crate) fn stage_foreign(staging: &Path, own: &str, target: Target) -> anyhow::Result<String> {
     let name = name(Build::Release(target));
     tree::run(Command::new("cp").args(["-a", own, &name]).current_dir(staging))?;
@@ -82,15 +81,14 @@ pub(crate) fn name(build: Build) -> String {
 
 /// Writes the contents of the archive that need no program.
 pub(crate) fn stage_data(prefix: &Path) -> anyhow::Result<()> {
-    // Projects name their runtime by a path below `share/event-mesh`, so that folder keeps its name.
-    copy_sources(&prefix.join("share/event-mesh/source"))?;
+    copy_sources(&prefix.join("share/sagamesh/source"))?;
     fs::copy(tree::root().join("LICENSE"), prefix.join("LICENSE")).context("cannot copy LICENSE")?;
-    package_charts(&prefix.join("share/event-mesh/charts"))
+    package_charts(&prefix.join("share/sagamesh/charts"))
 }
 
 /// Copies the whole workspace, since Cargo needs every member's manifest to use any of them. Copies only files that git tracks,
 /// so that keys and other stray files stay out.
-fn copy_sources(into: &Path) -> anyhow::Result<()> {
+pub(crate) fn copy_sources(into: &Path) -> anyhow::Result<()> {
     let root = tree::root();
     for path in &tree::tracked()? {
         let (from, to) = (root.join(path), with_folder(into.join(path))?);

@@ -15,7 +15,7 @@ use std::process::Command;
 
 use anyhow::{Context, ensure};
 use clap::ValueEnum;
-use testkit::install::Version;
+use sagamesh_testkit::install::Version;
 
 use crate::{optimised, tree};
 pub(crate) use archive::{archive, archive_name};
@@ -96,7 +96,7 @@ impl Image {
 
 /// The name of a program's image, without a registry.
 pub(crate) fn name(program: &str, tag: &str) -> String {
-    format!("event-mesh/{program}:{tag}")
+    format!("sagamesh/{program}:{tag}")
 }
 
 /// The first glibc with name resolution built in. A static program linked against an older one loads the resolver from shared
@@ -171,7 +171,7 @@ fn link(program: &str, platform: Platform, purpose: Build) -> anyhow::Result<Pat
 fn check_size(program: &str, bytes: u64) -> anyhow::Result<()> {
     let limit = match program {
         "sidecar" => 35,
-        // Besides its commands, `meshctl` holds the observer, the sidecar and the shop's four services.
+        // Besides its commands, `meshctl` holds the observer and the sidecar.
         "meshctl" => 96,
         _ => 64,
     };

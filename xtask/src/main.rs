@@ -45,7 +45,7 @@ enum Task {
     System,
     /// Run a selection of the tests on the oldest promised PostgreSQL, NATS, Python, Node.js and drivers; needs micromamba or conda
     ///
-    /// The versions are the lower bounds in the libraries' manifests and in `testkit::install`. It prints them first.
+    /// The versions are the lower bounds in the libraries' manifests and in `sagamesh_testkit::install`. It prints them first.
     Oldest,
     /// Measure the times that the manual promises, one at a time, and fail if one is missed; needs an idle machine
     Promises,
@@ -80,8 +80,6 @@ enum Task {
     ///
     /// It writes this machine's archive and a `.sha256` to target/dist, and needs Linux, binutils, GNU `tar`, `sha256sum`, micromamba, npm
     /// and pip. It fails if a program contains a path of the build machine, or needs a newer glibc than 2.28.
-    ///
-    /// Besides `meshctl`, the archive's bin/ has the services of the example shop.
     Dist(dist::Dist),
     /// Write the npm packages and wheels of the libraries and of `meshctl` to target/dist/packages; uploads nothing
     ///

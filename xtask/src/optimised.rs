@@ -9,7 +9,7 @@ use crate::portable::{Target, Toolchain};
 use crate::tree;
 
 /// With these features, every program has the same build of the runtime and of its dependencies.
-const FEATURES: &str = "mesh/shared-features,mesh/cron";
+const FEATURES: &str = "sagamesh/shared-features,sagamesh/cron";
 
 /// The `cargo rustc` that builds a program with this machine's toolchain. Flags that the caller adds after `--` apply to the program alone.
 pub(crate) fn build(program: &str) -> anyhow::Result<Command> {
@@ -32,7 +32,8 @@ pub(crate) fn target() -> PathBuf {
 }
 
 fn optimise(mut build: Command, program: &str) -> anyhow::Result<Command> {
-    build.args(["--locked", "--release", "--package", program, "--bin", program]);
+    let package = if matches!(program, "meshctl" | "sidecar") { &format!("sagamesh-{program}") } else { program };
+    build.args(["--locked", "--release", "--package", package, "--bin", program]);
     build.args(["--features", FEATURES, "--target-dir"]).arg(target());
     build.env("CFLAGS", format!("'{}'", hiding_flags("-ffile-prefix-map")?.join("' '")));
     build.env("CC_SHELL_ESCAPED_FLAGS", "1");

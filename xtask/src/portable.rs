@@ -8,7 +8,7 @@ mod target;
 use std::path::PathBuf;
 use std::process::Command;
 
-use testkit::install;
+use sagamesh_testkit::install;
 
 use crate::tree;
 pub(crate) use target::Target;

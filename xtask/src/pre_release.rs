@@ -38,8 +38,8 @@ const CHECKS: [Check; 17] = [
     Check {
         step: ("the images of generated projects", || own(&["image", "--generated"])),
         inputs: &[
-            "crates/authoring/templates/python/package/Dockerfile.in",
-            "crates/authoring/templates/typescript/package/Dockerfile.in",
+            "crates/scaffold/templates/python/package/Dockerfile.in",
+            "crates/scaffold/templates/typescript/package/Dockerfile.in",
         ],
     },
     Check {
@@ -56,9 +56,9 @@ const CHECKS: [Check; 17] = [
         step: ("the packages for npm and PyPI", || own(&["packages", "--debug", "--trial"])),
         inputs: &[
             ".github/install.sh",
-            "crates/authoring/src/scaffold/library/vendor",
-            "crates/authoring/templates/python/",
-            "crates/authoring/templates/typescript/",
+            "crates/scaffold/src/generate/library/vendor",
+            "crates/scaffold/templates/python/",
+            "crates/scaffold/templates/typescript/",
             "libraries/python/pyproject.toml",
             "libraries/runners/",
             "libraries/typescript/package.json",
@@ -73,10 +73,10 @@ const CHECKS: [Check; 17] = [
             test("scaffold", &["--test-threads=2", "--skip", "production::", "--skip", "existing::"])
         }),
         inputs: &[
-            "crates/contracts-derive/",
-            "crates/authoring/src/scaffold",
-            "crates/authoring/src/sync",
-            "crates/authoring/templates/",
+            "crates/macros/",
+            "crates/scaffold/src/generate",
+            "crates/scaffold/src/sync",
+            "crates/scaffold/templates/",
             "crates/meshctl/tests/scaffold",
             "docs/tutorial",
         ],
@@ -84,9 +84,9 @@ const CHECKS: [Check; 17] = [
     Check {
         step: ("existing applications", || test("scaffold", &["--test-threads=2", "existing::"])),
         inputs: &[
-            "crates/authoring/src/scaffold/application",
-            "crates/authoring/src/scaffold/library/vendor",
-            "crates/authoring/templates/application/",
+            "crates/scaffold/src/generate/application",
+            "crates/scaffold/src/generate/library/vendor",
+            "crates/scaffold/templates/application/",
             "crates/meshctl/tests/scaffold/existing",
             "libraries/python/pyproject.toml",
             "libraries/python/src/sagamesh/alembic.py",
@@ -116,9 +116,9 @@ const CHECKS: [Check; 17] = [
     Check {
         step: ("projects in TypeScript and Python", || test("library_projects", &["--test-threads=3"])),
         inputs: &[
-            "crates/authoring/src/contracts",
-            "crates/authoring/src/scaffold",
-            "crates/authoring/templates/",
+            "crates/scaffold/src/contracts",
+            "crates/scaffold/src/generate",
+            "crates/scaffold/templates/",
             "crates/explore/src/",
             "docs/guides/teams.md",
             "libraries/",
@@ -137,7 +137,7 @@ const CHECKS: [Check; 17] = [
     },
     Check {
         step: ("an incident in the observer", || test("incident", &[])),
-        inputs: &["crates/control/src/", "crates/observer/", "tests/observer/incident.rs", "tests/rig/src/browser.rs"],
+        inputs: &["crates/protocol/src/", "crates/observer/", "tests/observer/incident.rs", "tests/rig/src/browser.rs"],
     },
     Check {
         step: ("a sample of the chaos suite", || test("sample", &["--test-threads=2"])),

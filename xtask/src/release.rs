@@ -2,7 +2,6 @@
 
 mod crates;
 mod hidden;
-mod manifests;
 pub(crate) mod packages;
 pub(crate) mod publish;
 pub(crate) mod trial;
@@ -34,7 +33,7 @@ impl Release {
             image::require_compilers()?;
         }
         pre_release::run_all()?;
-        let (out, scratch) = (emptied(folder())?, testkit::scratch::dir("release")?);
+        let (out, scratch) = (emptied(folder())?, sagamesh_testkit::scratch::dir("release")?);
         let staging = scratch.path();
         let pack = |name: &str| dist::pack(staging, name, &out, self.debug);
 

@@ -12,9 +12,9 @@ use std::fs;
 use std::path::Path;
 
 use anyhow::Context;
+use sagamesh_testkit::{Postgres, PostgresOptions};
 use sqlx::migrate::{Migration, Migrator};
 use sqlx::{Connection, PgConnection};
-use testkit::{Postgres, PostgresOptions};
 
 use crate::tree::{self, Tree};
 

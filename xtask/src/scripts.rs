@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::Context;
-use testkit::install;
+use sagamesh_testkit::install;
 use tokio::runtime::Runtime;
 
 use crate::tree::{self, Tree};

@@ -44,7 +44,7 @@ pub(crate) fn require_mdbook() -> anyhow::Result<()> {
 /// Replaces the contents of `out` with the site.
 pub(crate) fn build(meshctl: &Path, out: &Path) -> anyhow::Result<()> {
     let tree = Tree::read()?;
-    let book = testkit::scratch::dir("site")?;
+    let book = sagamesh_testkit::scratch::dir("site")?;
     let staged = |path: &str| with_folder(book.path().join("src").join(path));
     for (path, text) in tree.ending(".md") {
         let (mut text, attachments) = pages::relink(&tree, path, text);

@@ -8,9 +8,9 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use anyhow::Context;
+use sagamesh_testkit::{Postgres, PostgresOptions};
 use sqlx::migrate::Migrator;
 use sqlx::{Connection, PgConnection};
-use testkit::{Postgres, PostgresOptions};
 
 use crate::{routines, tree};
 
@@ -119,7 +119,7 @@ async fn migrations(folder: &str) -> anyhow::Result<Migrator> {
 
 /// Compiles the package against the database, and returns the metadata that its macros wrote.
 fn described(package: Package, database: &str) -> anyhow::Result<Metadata> {
-    let written = testkit::scratch::dir("sqlx")?;
+    let written = sagamesh_testkit::scratch::dir("sqlx")?;
     let variable = match package.name {
         "mesh" => "DATABASE_URL".to_owned(),
         // The service's `sqlx.toml` names it.
@@ -128,7 +128,7 @@ fn described(package: Package, database: &str) -> anyhow::Result<Metadata> {
     // Cargo reruns the macros only if a source file looks modified.
     let touched = Touched::new(&tree::root().join(package.folder).join("src/lib.rs"))?;
     let mut check = tree::cargo(&["check", "--quiet", "--workspace", "--bin", package.program]);
-    check.args(["--features", "mesh/prepare-queries"]).env_remove("DATABASE_URL");
+    check.args(["--features", "sagamesh/prepare-queries"]).env_remove("DATABASE_URL");
     check.env("SQLX_OFFLINE", "false").env("SQLX_OFFLINE_DIR", written.path()).env(variable, database);
     tree::run(&mut check)?;
     touched.restore()?;

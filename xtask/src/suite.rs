@@ -55,6 +55,9 @@ pub(crate) fn system() -> anyhow::Result<Report> {
     names.sort_by_key(|name| LONGEST.iter().position(|longest| longest == name).unwrap_or(LONGEST.len()));
     tree::run(tree::cargo(&TEST).args(["--no-run", "--quiet"]).args(names.iter().flat_map(|name| ["--test", name])))?;
 
+    // Some tests run the programs of other packages.
+    tree::run(&mut tree::cargo(&["build", "--workspace", "--locked", "--quiet", "--bins"]))?;
+
     let begun = Instant::now();
     let mut report = side_by_side(&names)?;
     report.require(named::tests(&Tree::read()?, &programs, Tier::System)?);

@@ -74,7 +74,7 @@ impl Tidy {
 fn check(tree: &Tree, graph: &Graph) -> anyhow::Result<Vec<Finding>> {
     let ratchet = Ratchet::read(tree)?;
     let system = SystemPrograms::read()?;
-    let sidecar = metadata::built_into("sidecar")?;
+    let sidecar = metadata::built_into("sagamesh-sidecar")?;
     let rules: [&(dyn Fn() -> Vec<Finding> + Sync); _] = [
         &|| arrows::check(graph),
         &|| shipped::check_shop(graph),

@@ -102,6 +102,8 @@ impl Tree {
         let root = root();
         // A file that was removed and not committed yet is left out. A binary one counts as empty, so that links find it.
         let text = |path: &str| Some(String::from_utf8(std::fs::read(root.join(path)).ok()?).unwrap_or_default());
+        // What a link leads to is checked in its own place.
+        let text = |path: &str| text(path).filter(|_| !root.join(path).is_symlink());
         let files = paths()?.into_iter().filter_map(|path| text(&path).map(|text| (path, text))).collect();
         Ok(Self { files })
     }

@@ -4,13 +4,13 @@
 use std::collections::BTreeSet;
 use std::process::Command;
 
-/// The selections of `cargo mesh`, `cargo xtask`, the debug archive, the trial image, and the lints without the shop.
+/// The selections of `cargo mesh`, `cargo xtask`, the debug archive, the trial image, and the lints without the features of tests.
 const BUILDS: [&str; 5] = [
-    "--package meshctl --features workspace",
+    "--package sagamesh-meshctl --features workspace",
     "--package xtask",
-    "--workspace --features meshctl/workspace",
+    "--workspace --features sagamesh-meshctl/workspace",
     "--package notifications --features workspace",
-    "--package meshctl --package mesh --no-default-features --features shared-features",
+    "--package sagamesh-meshctl --package sagamesh --no-default-features --features shared-features",
 ];
 
 /// Each package of a build with its features, as `name version features`; our own have their folder as well.
@@ -59,26 +59,21 @@ fn sqlx_compiles_once() {
 
 #[test]
 fn the_optimised_programs_share_their_dependencies() {
-    let of =
-        |program| packages(&format!("--package {program} --features mesh/shared-features,mesh/cron"), "normal,build");
-    let meshctl = of("meshctl");
-    for program in ["sidecar", "orders", "notifications"] {
-        assert_eq!(
-            &of(program) - &meshctl,
-            BTreeSet::new(),
-            "{program} compiles these with other features than meshctl"
-        );
+    let of = |program| {
+        packages(&format!("--package {program} --features sagamesh/shared-features,sagamesh/cron"), "normal,build")
+    };
+    let meshctl = of("sagamesh-meshctl");
+    for program in ["sagamesh-sidecar", "orders", "notifications"] {
+        let is_in_both =
+            |package: &String| meshctl.iter().any(|other| other.split(' ').next() == package.split(' ').next());
+        let again = Vec::from_iter((&of(program) - &meshctl).into_iter().filter(is_in_both));
+        assert_eq!(again, [""; 0], "{program} compiles these with other features than meshctl");
     }
 }
 
 #[test]
-fn without_its_feature_meshctl_depends_on_nothing_of_the_shop() {
-    let shop = |selection: &str| {
-        let packages = packages(selection, "normal,build");
-        let names = ["events ", "inventory ", "notifications ", "orders ", "payments "];
-        names.into_iter().filter(|name| packages.iter().any(|package| package.starts_with(name))).count()
-    };
-    assert_eq!(shop("--package meshctl"), 5);
-    assert_eq!(shop("--package meshctl --no-default-features"), 0);
-    assert_eq!(shop(BUILDS[4]), 0);
+fn meshctl_depends_on_nothing_of_the_shop() {
+    let packages = packages("--package sagamesh-meshctl --all-features", "normal,build");
+    let is_of_shop = |package: &&String| package.contains("/services/") || package.starts_with("events ");
+    assert_eq!(packages.iter().find(is_of_shop), None);
 }

@@ -8,7 +8,9 @@ use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 
 use clap::{Args, Command, CommandFactory};
-use mesh::telemetry::metrics::{Kind, definitions};
+use project::contracts::files::ContractFiles;
+use sagamesh::telemetry::metrics::{Kind, definitions};
+use serde_json::{Value, json};
 
 /// Only builds with fail-points read this variable; the page names it by hand.
 const FAILPOINTS: &str = "MESH_FAILPOINT";
@@ -18,7 +20,7 @@ const BASIC: [&str; 4] = ["MESH_DATABASE_URL", "MESH_NATS_URL", "MESH_NATS_CREDS
 
 #[test]
 fn documented_service_variables_match_the_command_line() {
-    let service = mesh::config::Arguments::augment_args(Command::new("service"));
+    let service = sagamesh::config::Arguments::augment_args(Command::new("service"));
     assert_block("docs/configuration.md", "basic", &variables(&service, |name| BASIC.contains(&name)));
     assert_block("docs/configuration.md", "service", &variables(&service, |name| !BASIC.contains(&name)));
 }
@@ -40,8 +42,8 @@ fn every_key_of_subscribers_toml_is_documented() {
 
 #[test]
 fn every_field_of_a_capture_is_documented() {
-    assert_names_fields("docs/capture-format.md", "crates/replay/src/file/line.rs");
-    assert_names_fields("docs/capture-format.md", "crates/replay/src/capture.rs");
+    assert_names_fields("docs/capture-format.md", "crates/capture/src/file/line.rs");
+    assert_names_fields("docs/capture-format.md", "crates/capture/src/capture.rs");
 }
 
 /// Checks that the document's code spans name each field of the structs that `source` reads from a user's file. Those are the structs
@@ -173,6 +175,36 @@ fn assert_block(document: &str, name: &str, generated: &str) {
         "{document} is not as generated: run `cargo xtask schemas`\n{generated}"
     );
     fs::write(&path, format!("{}{generated}{}", &text[..start], &text[end..])).expect("a document that can be written");
+}
+
+/// The chart `mesh` has the operator, and the chart `shop` passes it the rest of the shop's declarations.
+#[test]
+fn the_charts_have_the_declarations_of_the_project() {
+    let json = |path: &Path| -> Value { read(path).parse().expect("JSON") };
+    let users = json(&root().join("nats/users.json"))["users"].as_array().cloned().expect("users");
+    let (operator, services): (Vec<_>, Vec<_>) = users.into_iter().partition(|user| user["name"] == "operator");
+    assert_file("helm/mesh/files/users.json", &format!("{:#}\n", json!({ "users": operator })));
+
+    let contracts = ContractFiles::read("shop", &root().join("events")).expect("the contracts");
+    let mut files = json!({ "users.json": { "users": services } });
+    files["bundle.json"] = contracts.bundle().parse().expect("JSON");
+    for folder in ["consumers", "buckets"] {
+        for file in fs::read_dir(root().join("nats").join(folder)).expect("the declarations").flatten() {
+            files[format!("{folder}/{}", file.file_name().display())] = json(&file.path());
+        }
+    }
+    let comment = "{{/* Written by `cargo xtask schemas`, from nats/ and events/. */}}";
+    let template = format!("{comment}\n{{{{- define \"mesh.project\" }}}}\n{files:#}\n{{{{- end }}}}\n");
+    assert_file("helm/shop/templates/_project.tpl", &template);
+}
+
+fn assert_file(file: &str, generated: &str) {
+    let path = root().join(file);
+    if fs::read_to_string(&path).is_ok_and(|text| text == generated) {
+        return;
+    }
+    assert!(std::env::var_os("BLESS").is_some(), "{file} is not as generated: run `cargo xtask schemas`");
+    fs::write(path, generated).expect("a file that can be written");
 }
 
 fn read(path: &Path) -> String {

@@ -31,13 +31,13 @@ const SHOWN: [(&str, &str); 12] = [
 /// Errors that are not on the page, each with where or why it is reported instead.
 const ELSEWHERE: [(&str, &str, &str); 35] = [
     ("crates/mesh/src/handler/failure.rs", "Quoting", "carries the text of another error"),
-    ("crates/mesh/src/handler/remote/health.rs", "TimedOut", "the cause of a failed attempt behind the sidecar"),
-    ("crates/mesh/src/handler/remote.rs", "ClosedConnection", "the cause of a failed attempt behind the sidecar"),
+    ("crates/mesh/src/sidecar/handler/health.rs", "TimedOut", "the cause of a failed attempt behind the sidecar"),
+    ("crates/mesh/src/sidecar/handler/mod.rs", "ClosedConnection", "the cause of a failed attempt behind the sidecar"),
     ("crates/mesh/src/handler/failure.rs", "Postponed", "the detail of a parked delivery"),
     ("crates/mesh/src/handler/saga/codec.rs", "StateError", "the detail of a dead letter; see the guide to sagas"),
     ("crates/mesh/src/outbox/held.rs", "Diverged", "the detail of a dead letter `diverged`"),
     ("crates/mesh/src/recovery/redo.rs", "Unrepeatable", "part of the detail of a dead letter `diverged`"),
-    ("crates/mesh/src/handler/saga/remote.rs", "StateChanged", "transient: the step is asked again"),
+    ("crates/mesh/src/sidecar/handler/saga.rs", "StateChanged", "transient: the step is asked again"),
     ("crates/mesh/src/recovery/mod.rs", "RecoveryError", "transient"),
     ("crates/mesh/src/nats/acks.rs", "AckConnectionError", "a cause, documented with the pull that it prevents"),
     ("crates/mesh/src/base/errors.rs", "Refused", "carries the text of another error"),
@@ -46,7 +46,7 @@ const ELSEWHERE: [(&str, &str, &str); 35] = [
     ("crates/mesh/src/admin/control/request.rs", "Refused", "the answer to a tool, which prints it"),
     ("crates/mesh/src/store/operation.rs", "OperationError", "the answer to a tool, which prints it"),
     ("crates/mesh/src/handler/tx/interrupt.rs", "Interruption", "logged at debug level: the deliveries run alone"),
-    ("crates/mesh/src/delivery/remote/webhook.rs", "EventsInReply", "the detail of a dead letter"),
+    ("crates/mesh/src/sidecar/delivery/webhook.rs", "EventsInReply", "the detail of a dead letter"),
     ("crates/mesh/src/store/postgres/batch/mod.rs", "Broken", "logged at debug level: the deliveries run alone"),
     ("crates/mesh/src/delivery/verdict.rs", "Outage", "carries the text of another error"),
     ("crates/mesh/src/base/failpoints/armed.rs", "FaultError", "of builds for tests"),
@@ -69,7 +69,7 @@ const ELSEWHERE: [(&str, &str, &str); 35] = [
 
 /// The sources of `meshctl` and of the crates that it is made of.
 const MESHCTL: [&str; 9] = [
-    "crates/authoring/src",
+    "crates/scaffold/src",
     "crates/cli-base/src",
     "crates/client/src",
     "crates/explore/src",
@@ -77,7 +77,7 @@ const MESHCTL: [&str; 9] = [
     "crates/project/src",
     "crates/sandbox/src",
     "crates/sidecar/src",
-    "crates/streams/src",
+    "crates/deploy/src",
 ];
 
 /// A message with one of these phrases names its own remedy, so the page leaves it out.

@@ -8,9 +8,9 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
+use sagamesh_testkit::{Postgres, PostgresOptions};
 use sqlx::migrate::Migrator;
 use sqlx::{Connection, PgConnection};
-use testkit::{Postgres, PostgresOptions};
 
 const FILE: &str = "docs/schema.sql";
 const MIGRATIONS: &str = "migrations/mesh";

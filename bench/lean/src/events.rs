@@ -1,6 +1,6 @@
 //! The events of the lean saga.
 
-use contracts::Event;
+use sagamesh_contracts::Event;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;

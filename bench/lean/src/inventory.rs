@@ -1,6 +1,6 @@
 //! Reserves the product.
 
-use mesh::prelude::*;
+use sagamesh::prelude::*;
 
 use crate::DEFERS;
 use crate::events::{OrderPaid, StockReserved};
@@ -20,7 +20,7 @@ async fn reserve(tx: &mut Tx, event: OrderPaid) -> Result<Handled, Failure> {
 }
 
 pub(crate) fn service() -> Service {
-    let stock = mesh::Table::new("stock").key("sku", "sku");
+    let stock = sagamesh::Table::new("stock").key("sku", "sku");
     Service::new("inventory", env!("CARGO_PKG_VERSION"), sqlx::migrate!("migrations/inventory"))
         .subscribe(Reserve)
         .capture(if std::env::var_os("LEAN_AS_FOUND").is_some() { stock.as_found() } else { stock })

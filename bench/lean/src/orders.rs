@@ -1,6 +1,6 @@
 //! Places and confirms orders.
 
-use mesh::prelude::*;
+use sagamesh::prelude::*;
 use serde::{Deserialize, Serialize};
 use sqlx::types::Json;
 use uuid::Uuid;

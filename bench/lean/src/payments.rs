@@ -1,6 +1,6 @@
 //! Charges the customer.
 
-use mesh::prelude::*;
+use sagamesh::prelude::*;
 
 use crate::DEFERS;
 use crate::events::{OrderPaid, OrderPlaced};

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use envelope::{EventType, Metadata, RawMessage, Subject, Timestamp, headers, ids};
-use mesh::clock::{Clock, System};
+use sagamesh::clock::{Clock, System};
 use uuid::{Builder, Uuid};
 
 use super::service::{Body, NAME, Ordered, Packed, Paid, RenewalDue, Shipped, Subscribed};

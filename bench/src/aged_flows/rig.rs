@@ -9,12 +9,12 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context;
 use async_nats::jetstream;
-use mesh::clock::{Clock, System};
-use mesh::config::{Config, RelayMode};
-use mesh::testing::{self, Running};
+use sagamesh::clock::{Clock, System};
+use sagamesh::config::{Config, RelayMode};
+use sagamesh::testing::{self, Running};
+use sagamesh_testkit::{ChildProcess, Nats, NatsOptions, Postgres, PostgresOptions, Program, wait};
 use serde_json::Value;
 use sqlx::PgPool;
-use testkit::{ChildProcess, Nats, NatsOptions, Postgres, PostgresOptions, Program, wait};
 use tokio::process::Command;
 use uuid::Uuid;
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::anyhow;
 use envelope::Event;
-use mesh::prelude::*;
+use sagamesh::prelude::*;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 

@@ -5,8 +5,8 @@ use std::{fs, slice};
 
 use anyhow::ensure;
 use async_nats::jetstream;
+use sagamesh_testkit::{Nats, NatsCluster, NatsOptions};
 use serde_json::Value;
-use testkit::{Nats, NatsCluster, NatsOptions};
 
 use super::kind::Kind;
 
@@ -47,7 +47,7 @@ impl Broker {
 
     /// Checks that every server has stored the events.
     pub(super) async fn verify_replicas(&self, jetstream: &jetstream::Context) -> anyhow::Result<()> {
-        let replicas = jetstream.get_stream(mesh::STREAM).await?.cached_info().config.num_replicas;
+        let replicas = jetstream.get_stream(sagamesh::STREAM).await?.cached_info().config.num_replicas;
         let servers = self.servers().len();
         ensure!(replicas == servers, "the stream has {replicas} replicas on {servers} servers");
         Ok(())

@@ -11,11 +11,11 @@ use futures_util::future::try_join_all;
 use project::permissions::OPERATOR;
 use project::programs::{self, CommandLine, Launch};
 use project::{Project, accounts};
+use sagamesh_testkit::{ChildProcess, NatsOptions, Program};
 use sandbox::users::nats_users;
 use serde_json::json;
 use sidecar::subscribers::{FILE_VARIABLE, PROGRAM_VARIABLE};
 use tempfile::TempDir;
-use testkit::{ChildProcess, NatsOptions, Program};
 
 use super::age::{self, Age};
 use super::broker::Broker;
@@ -86,7 +86,7 @@ impl Choreography {
         statements: bool,
         age: Option<Age>,
     ) -> anyhow::Result<Self> {
-        let files = testkit::scratch::dir("mesh")?;
+        let files = sagamesh_testkit::scratch::dir("mesh")?;
         let project = match system.family() {
             Family::Library(_) => Project::load(&libraries::project(system)?)?,
             _ => lean_project(files.path()).await?,
@@ -223,7 +223,7 @@ impl System for Choreography {
 
     /// Busy until every event is in the stream, and every service has acknowledged its deliveries.
     async fn is_busy(&self, sagas: usize) -> anyhow::Result<bool> {
-        let stream = self.jetstream.get_stream(mesh::STREAM).await?;
+        let stream = self.jetstream.get_stream(sagamesh::STREAM).await?;
         let last = stream.cached_info().state.last_sequence;
         if usize::try_from(last)? < self.history + sagas * EVENTS_OF_A_SAGA {
             return Ok(true);

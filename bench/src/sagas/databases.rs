@@ -1,7 +1,7 @@
 //! Starts the PostgreSQL server of a trial, with the same build and settings for every system.
 
+use sagamesh_testkit::{Postgres, PostgresOptions};
 use sqlx::{Connection, PgConnection};
-use testkit::{Postgres, PostgresOptions};
 
 /// The databases that every system has.
 pub(super) const BUSINESS: [&str; 3] = ["orders", "payments", "inventory"];

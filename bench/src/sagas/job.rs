@@ -4,9 +4,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
+use sagamesh_testkit::ChildProcess;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use testkit::ChildProcess;
 
 use super::namespace;
 
@@ -25,7 +25,7 @@ pub(super) async fn run_isolated<T: DeserializeOwned>(
     job: &impl Serialize,
     timeout: Duration,
 ) -> anyhow::Result<T> {
-    let folder = testkit::scratch::dir("job")?;
+    let folder = sagamesh_testkit::scratch::dir("job")?;
     let file = folder.path().join("outcome.json");
     let program = namespace::isolated(command, &std::env::current_exe()?)?;
     let child = ChildProcess::spawn(program.arg(command).arg(serde_json::to_string(job)?).arg(&file))?;

@@ -9,8 +9,8 @@ use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
+use sagamesh_testkit::{Program, install};
 use serde_json::json;
-use testkit::{Program, install};
 
 use super::databases::BUSINESS;
 use super::kind::{Family, Kind, Language};

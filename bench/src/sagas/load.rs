@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, ensure};
-use mesh::clock::Clock;
+use sagamesh::clock::Clock;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use sqlx::PgConnection;
@@ -168,7 +168,7 @@ impl Sender {
 
     fn send(&mut self, drop_at: Option<Instant>, slot: Option<OwnedSemaphorePermit>, answers: Answers) {
         // Time-ordered like the mesh's own ids, which is the best case for the orchestrators' indexes.
-        let (number, key) = (self.sent, mesh::clock::System.draw_id());
+        let (number, key) = (self.sent, sagamesh::clock::System.draw_id());
         self.sent += 1;
         let client = self.client.clone();
         let Ingress { url, assigns_ids } = self.ingress.clone();

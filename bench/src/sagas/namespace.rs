@@ -8,7 +8,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
-use testkit::{ChildProcess, Program};
+use sagamesh_testkit::{ChildProcess, Program};
 
 /// Loopback starts out down. `ip` is in a directory that many users do not have on their `PATH`.
 const ENTER: &str = r#"PATH="$PATH:/usr/sbin:/sbin" ip link set lo up && exec "$@""#;

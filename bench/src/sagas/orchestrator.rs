@@ -7,9 +7,9 @@ use std::path::Path;
 
 use anyhow::Context;
 use reqwest::header::ACCEPT;
+use sagamesh_testkit::{ChildProcess, Program, wait};
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use testkit::{ChildProcess, Program, wait};
 
 use super::cpu::Part;
 use super::databases::{BUSINESS, Databases};
@@ -41,7 +41,7 @@ pub(super) struct Orchestrator {
 
 impl Orchestrator {
     pub(super) async fn start(kind: Kind, packages: &Packages, workload: Workload) -> anyhow::Result<Self> {
-        let data = testkit::scratch::dir("orchestrator")?;
+        let data = sagamesh_testkit::scratch::dir("orchestrator")?;
         // Without the caller's environment, no proxy, cloud account or setting of theirs applies.
         let confined = |name: &str, path: &Path| {
             Program::new(name, path).clear_env().env("HOME", data.path()).current_dir(data.path())

@@ -48,7 +48,7 @@ pub(super) struct Python {
 
 impl Python {
     pub(super) async fn install(requirements: &str) -> anyhow::Result<Self> {
-        let packages = testkit::install::python_packages(requirements).await?;
+        let packages = sagamesh_testkit::install::python_packages(requirements).await?;
         // The `python3` on the `PATH` may be a version manager's script, which needs the caller's environment.
         let output = Command::new("python3").args(["-c", "import sys; print(sys.executable)"]).output().await?;
         ensure!(output.status.success(), "python3 failed:\n{}", String::from_utf8_lossy(&output.stderr));
@@ -64,7 +64,7 @@ impl Packages {
             None
         };
         let folder = crate::cargo::target()?.join("orchestrators");
-        let packages = Self { node: testkit::install::node().await?, folder, python };
+        let packages = Self { node: sagamesh_testkit::install::node().await?, folder, python };
         for package in ["", SERVER] {
             packages.npm_ci(&Path::new(SOURCES).join(package), &packages.folder.join(package)).await?;
         }

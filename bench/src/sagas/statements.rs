@@ -3,8 +3,8 @@
 use std::fmt::Write;
 
 use anyhow::ensure;
+use sagamesh_testkit::{Postgres, PostgresOptions, install};
 use sqlx::{Connection, PgConnection};
-use testkit::{Postgres, PostgresOptions, install};
 
 /// How many of the most expensive statements are listed; the total counts all.
 const LISTED: usize = 30;

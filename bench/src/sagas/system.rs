@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{bail, ensure};
-use testkit::{ChildProcess, Program, wait};
+use sagamesh_testkit::{ChildProcess, Program, wait};
 
 use super::cpu::Part;
 use super::databases::Databases;

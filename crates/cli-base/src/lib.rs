@@ -12,4 +12,5 @@ pub mod outcome;
 pub mod output;
 pub mod runtime;
 pub mod signals;
+pub mod text;
 pub mod toml_file;

@@ -8,12 +8,12 @@ use std::io::{self, Write};
 use std::os::fd::AsFd;
 use std::time::Duration;
 
+pub use crate::text::Escaped;
+pub use crate::text::{duration, seconds, table};
+use crate::text::{harmless, harmless_json};
 use indicatif::{ProgressBar, ProgressStyle};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use serde::Serialize;
-pub use terminal::Escaped;
-pub use terminal::{duration, seconds, table};
-use terminal::{harmless, harmless_json};
 
 /// How often a waiting command checks whether standard output is closed.
 const CLOSED_CHECK_INTERVAL: Duration = Duration::from_millis(500);
@@ -134,7 +134,7 @@ fn style(template: &str) -> ProgressStyle {
 
 #[cfg(test)]
 mod tests {
-    use testkit::wait;
+    use sagamesh_testkit::wait;
 
     use super::*;
 

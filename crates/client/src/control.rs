@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use ::control::endpoint::Endpoint;
-use ::control::status::StatusReply;
-use ::control::{Reply, Request, View};
 use async_nats::{Message, StatusCode};
 use futures_util::StreamExt;
-use mesh::patience;
+use protocol::endpoint::Endpoint;
+use protocol::status::StatusReply;
+use protocol::{Reply, Request, View};
+use sagamesh::patience;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use tokio::time::{Instant, timeout_at};

@@ -1,6 +1,6 @@
 //! Reads the dead letters of a service, for the commands that count them.
 
-use ::control::dead::{Filter, LIMIT_MAX, ListRequest, Summary};
+use protocol::dead::{Filter, LIMIT_MAX, ListRequest, Summary};
 
 use crate::broker::{Broker, RequestError};
 use crate::control;

@@ -1,4 +1,4 @@
-//! Resolves a command's declarations when no flag names them: from the running mesh, else the project, else the shop.
+//! Resolves a command's declarations when no flag names them: from the running mesh, else the project.
 //!
 //! [`of_mesh`] serves the commands that read a mesh, `Sources` those that also work without one, and `Submission` those that
 //! compare a mesh with what an owner declares.
@@ -10,15 +10,14 @@ pub mod store;
 mod submission;
 
 use std::collections::BTreeSet;
-use std::sync::Once;
 
+use cli_base::outcome::Failure;
 use cli_base::output::say;
-use contracts::Roles;
-use contracts::catalogue::ServiceEntry;
 use project::catalogue::Catalogue;
 use project::contracts::files::ContractFiles;
-use project::permissions;
-use project::{Project, shop};
+use project::{Project, permissions};
+use sagamesh_contracts::Roles;
+use sagamesh_contracts::catalogue::ServiceEntry;
 
 use crate::STREAM;
 use crate::broker::Broker;
@@ -42,17 +41,15 @@ pub struct Declarations {
 /// The declarations of a running mesh.
 ///
 /// Uses the declarations that `streams apply` installed. The project is the fallback when nothing is installed, and also adds
-/// services that run without having been installed. The last fallback is the shop, with a notice on standard error.
+/// services that run without having been installed.
 ///
 /// # Errors
 /// When the mesh does not answer, or a declaration cannot be read.
 pub async fn of_mesh(broker: &Broker, project: Option<&Project>) -> anyhow::Result<Declarations> {
     let installed = store::read(broker).await?;
     let own = project.map(files_of).transpose()?;
-    let mut all = running(broker, &installed, own.as_ref()).await?;
-    if all.is_empty() && installed.is_empty() {
-        all.push(fall_back(shop::contracts)?);
-    } else if all.is_empty() {
+    let all = running(broker, &installed, own.as_ref()).await?;
+    if all.is_empty() {
         say("no catalogue is installed in this mesh: run `meshctl streams apply` in each project");
     }
     let mut declarations = Declarations::of(&all)?;
@@ -115,12 +112,6 @@ async fn running(
     {
         all.push(own.clone());
     }
-    if let Ok(shop) = shop::contracts()
-        && adds_a_consumer(broker, &shop, &all).await?
-    {
-        notify_once("the shop runs in this mesh and has installed no declarations: using the built-in ones");
-        all.push(shop);
-    }
     Ok(all)
 }
 
@@ -138,24 +129,15 @@ async fn adds_a_consumer(broker: &Broker, candidate: &ContractFiles, known: &[Co
 /// Whether the service's consumer exists with matching filters. The name is not enough: many projects have a `payments`.
 async fn has_consumer(broker: &Broker, entry: &ServiceEntry) -> bool {
     let Ok(info) = broker.consumer_info(STREAM, &entry.service).await else { return false };
-    let mut live = Vec::from_iter(info.filters().into_iter().map(nats_rules::in_any_version));
+    let mut live = Vec::from_iter(info.filters().into_iter().map(protocol::nats::in_any_version));
     live.sort_unstable();
     live.dedup();
     live == permissions::filters(entry)
 }
 
-/// Loads one of the shop's declarations as the last resort, and prints a notice.
-fn fall_back<T>(of_shop: fn() -> anyhow::Result<T>) -> anyhow::Result<T> {
-    let declared = of_shop()?;
-    notify_once(&format!(
-        "there is no {} here or above, and no mesh with installed declarations: using the shop's",
+fn nothing_is_declared() -> anyhow::Error {
+    Failure::usage(format!(
+        "there is no {} here or above, and no mesh with installed declarations: name a project with --project",
         project::FILE
-    ));
-    Ok(declared)
-}
-
-/// Prints only the first notice, because a command may resolve its declarations many times, as `demo` does while it waits.
-fn notify_once(line: &str) {
-    static PRINTED: Once = Once::new();
-    PRINTED.call_once(|| say(line));
+    ))
 }

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use envelope::Timestamp;
-use nats_rules::DeclaredSubscriber;
+use protocol::nats::DeclaredSubscriber;
 use serde::Deserialize;
 use serde_json::{Value, json};
 

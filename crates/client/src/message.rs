@@ -2,8 +2,8 @@
 
 use anyhow::Context;
 use async_nats::jetstream::stream::RawMessageErrorKind;
+use capture::StoredEvent;
 use envelope::{RawMessage, Timestamp};
-use replay::StoredEvent;
 
 use crate::STREAM;
 use crate::broker::Broker;

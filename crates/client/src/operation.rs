@@ -7,11 +7,11 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
-use ::control::View;
-use ::control::operation::ShowRequest;
-pub use ::control::operation::Trouble;
 use cli_base::outcome::Failure;
 use cli_base::output::{Escaped, Progress, say};
+use protocol::View;
+use protocol::operation::ShowRequest;
+pub use protocol::operation::Trouble;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use tokio::time::Instant;
@@ -59,7 +59,7 @@ pub struct Operation {
 }
 
 impl View for Operation {
-    type Of = ::control::operation::Progress;
+    type Of = protocol::operation::Progress;
 }
 
 impl Operation {

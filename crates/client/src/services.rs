@@ -9,12 +9,12 @@ mod asked;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use ::control::endpoint::Endpoint;
-use ::control::{Request, View};
 use cli_base::outcome::{Failure, Outcome};
 use cli_base::output::say;
 use futures_util::future::join_all;
 use project::nats::Declaration;
+use protocol::endpoint::Endpoint;
+use protocol::{Request, View};
 use serde::Deserialize;
 use serde_json::Value;
 use tokio::time::timeout;

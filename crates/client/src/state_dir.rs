@@ -43,7 +43,23 @@ impl StateDir {
         let caches = variable("XDG_CACHE_HOME").or_else(|| Some(variable("HOME")?.join(".cache")));
         let caches =
             caches.ok_or_else(|| Failure::usage("there is no HOME to keep track of the run in: use --state-dir"))?;
-        Ok(caches.join("event-mesh").join("dev"))
+        Self::in_caches(&caches)
+    }
+
+    /// Takes over the data of 0.5.0 and earlier, whose cache had another name.
+    fn in_caches(caches: &Path) -> anyhow::Result<PathBuf> {
+        let earlier = caches.join("event-mesh/dev");
+        let path = caches.join("sagamesh/dev");
+        if path.exists() || !earlier.exists() {
+            return Ok(path);
+        }
+        // Its processes would lose their files.
+        if earlier.join("dev.json").exists() {
+            return Ok(earlier);
+        }
+        let moved = std::fs::create_dir_all(caches.join("sagamesh")).and_then(|()| std::fs::rename(&earlier, &path));
+        moved.with_context(|| format!("cannot move {} to {}", earlier.display(), path.display()))?;
+        Ok(path)
     }
 
     /// The directory itself.
@@ -136,5 +152,22 @@ impl Drop for RunLock {
     fn drop(&mut self) {
         // If this fails, the next run removes the file.
         let _ = fs::remove_file(&self.record);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_data_of_an_earlier_release_moves_once_its_run_has_stopped() {
+        let caches = tempfile::tempdir().unwrap();
+        let earlier = caches.path().join("event-mesh/dev");
+        std::fs::create_dir_all(earlier.join("postgres")).unwrap();
+        std::fs::write(earlier.join("dev.json"), "").unwrap();
+        assert_eq!(StateDir::in_caches(caches.path()).unwrap(), earlier);
+        std::fs::remove_file(earlier.join("dev.json")).unwrap();
+        assert_eq!(StateDir::in_caches(caches.path()).unwrap(), caches.path().join("sagamesh/dev"));
+        assert!(caches.path().join("sagamesh/dev/postgres").is_dir() && !earlier.exists());
     }
 }

@@ -23,8 +23,11 @@ pub struct NatsTls {
 
 impl NatsTls {
     /// The same files, as a service's configuration has them.
-    pub fn files(&self) -> mesh::config::NatsTls {
-        mesh::config::NatsTls { ca: self.nats_ca.clone(), client: self.nats_cert.clone().zip(self.nats_key.clone()) }
+    pub fn files(&self) -> sagamesh::config::NatsTls {
+        sagamesh::config::NatsTls {
+            ca: self.nats_ca.clone(),
+            client: self.nats_cert.clone().zip(self.nats_key.clone()),
+        }
     }
 }
 

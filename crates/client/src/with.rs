@@ -18,8 +18,8 @@ pub struct With {
 }
 
 impl With {
-    /// The project that [`Project::find_or_shop`] finds, with the others added.
+    /// The project that [`Project::require`] finds, with the others added.
     pub fn project(&self, chosen: Option<&Path>) -> anyhow::Result<Project> {
-        Project::find_or_shop(chosen)?.with(&self.folders)
+        Project::require(chosen)?.with(&self.folders)
     }
 }

@@ -17,7 +17,7 @@ pub use optional::never_null;
 ///
 /// # Examples
 /// ```
-/// # use contracts::Event;
+/// # use sagamesh_contracts::Event;
 /// # use schemars::JsonSchema;
 /// # use serde::{Deserialize, Serialize};
 /// #[derive(Serialize, Deserialize, JsonSchema, Event)]
@@ -28,9 +28,9 @@ pub use optional::never_null;
 /// #[event(domain = "flights", key = trip, undo)]
 /// struct FlightReleased { trip: String }
 ///
-/// let declared = contracts::declare::<FlightBooked>();
+/// let declared = sagamesh_contracts::declare::<FlightBooked>();
 /// assert_eq!((declared.publisher, declared.key), ("flights", "trip"));
-/// assert_eq!(declared.outcomes, [contracts::Outcome::Effect { undone_by: "flights.flight_released" }]);
+/// assert_eq!(declared.outcomes, [sagamesh_contracts::Outcome::Effect { undone_by: "flights.flight_released" }]);
 /// assert_eq!(declared.schema["properties"]["trip"]["type"], "string");
 /// ```
 pub trait Contract: Event + JsonSchema {

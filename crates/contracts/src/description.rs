@@ -125,13 +125,13 @@ type Describe = fn() -> Listed;
 ///
 /// # Examples
 /// ```
-/// # use contracts::Event;
+/// # use sagamesh_contracts::Event;
 /// # use schemars::JsonSchema;
 /// # use serde::{Deserialize, Serialize};
 /// # #[derive(Serialize, Deserialize, JsonSchema, Event)]
 /// # #[event(domain = "flights", key = trip)]
 /// # struct FlightBooked { trip: String }
-/// const PUBLISHES: contracts::Publishes = contracts::publishes![FlightBooked].at_most_per_key(1);
+/// const PUBLISHES: sagamesh_contracts::Publishes = sagamesh_contracts::publishes![FlightBooked].at_most_per_key(1);
 ///
 /// assert_eq!(PUBLISHES.names().unwrap(), ["flights.flight_booked"]);
 /// ```

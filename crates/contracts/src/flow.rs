@@ -19,7 +19,7 @@ const STEP_WITHIN: Duration = Duration::from_secs(30);
 ///
 /// # Examples
 /// ```
-/// # use contracts::Event;
+/// # use sagamesh_contracts::Event;
 /// # use schemars::JsonSchema;
 /// # use serde::{Deserialize, Serialize};
 /// # #[derive(Serialize, Deserialize, JsonSchema, Event)]
@@ -29,7 +29,7 @@ const STEP_WITHIN: Duration = Duration::from_secs(30);
 /// # #[event(domain = "flights", key = trip)]
 /// # struct FlightBooked { trip: String }
 /// use std::time::Duration;
-/// use contracts::{Flow, Step};
+/// use sagamesh_contracts::{Flow, Step};
 ///
 /// let limit = Duration::from_secs(10);
 /// let trip = Flow::new::<TripRequested>("trip").ends_with::<FlightBooked>();

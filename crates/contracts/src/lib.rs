@@ -17,10 +17,13 @@ mod outcome;
 mod roles;
 
 pub use contract::{Contract, EventDeclaration, TwinDeclaration, declare, qualified_name, twin};
+pub use description::Publishes;
+pub use envelope::{ContextKey, Event, Older};
+pub use flow::{Flow, Step};
 /// Implements [`Event`](trait@Event) and [`Contract`].
 ///
 /// ```
-/// use contracts::Event;
+/// use sagamesh_contracts::Event;
 /// use schemars::JsonSchema;
 /// use serde::{Deserialize, Serialize};
 ///
@@ -33,13 +36,10 @@ pub use contract::{Contract, EventDeclaration, TwinDeclaration, declare, qualifi
 ///     traveller: String,
 /// }
 ///
-/// assert_eq!(contracts::qualified_name::<FlightBooked>(), "flights.flight_booked");
+/// assert_eq!(sagamesh_contracts::qualified_name::<FlightBooked>(), "flights.flight_booked");
 /// ```
 #[doc = include_str!("event.md")]
-pub use contracts_derive::Event;
-pub use description::Publishes;
-pub use envelope::{ContextKey, Event, Older};
-pub use flow::{Flow, Step};
+pub use macros::Event;
 pub use money::{Currency, Money, MoneyError};
 pub use offer::Offer;
 pub use outcome::{Outcome, OutcomeKind};

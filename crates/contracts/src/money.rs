@@ -65,12 +65,12 @@ impl Money {
     ///
     /// # Examples
     /// ```
-    /// use contracts::{Currency, Money};
+    /// use sagamesh_contracts::{Currency, Money};
     ///
     /// let price = Money::new(1_999, Currency::parse("EUR")?)?;
     /// assert_eq!((price.checked_mul(3)?.minor, price.scale), (5_997, 2));
     /// assert!(price.checked_add(Money::new(500, Currency::parse("JPY")?)?).is_err());
-    /// # Ok::<(), contracts::MoneyError>(())
+    /// # Ok::<(), sagamesh_contracts::MoneyError>(())
     /// ```
     pub fn new(minor: i64, currency: Currency) -> Result<Self, MoneyError> {
         let scale = currency.exponent().ok_or(MoneyError::UnknownCurrency(currency))?;

@@ -5,7 +5,7 @@
 /// `Other` keeps the text, so that an event that is stored, forwarded or replayed by an older build is not changed by it.
 ///
 /// ```
-/// contracts::open_enum! {
+/// sagamesh_contracts::open_enum! {
 ///     /// Why a flight was refused.
 ///     pub enum Refusal {
 ///         /// Too few seats are left.

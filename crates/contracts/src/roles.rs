@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 ///
 /// # Examples
 /// ```
-/// let mut roles = contracts::Roles::default();
+/// let mut roles = sagamesh_contracts::Roles::default();
 /// roles.rests.insert("orders.payment_requested".to_owned());
 /// roles.set_route("payments", "record-payment", "POST /webhook");
 ///

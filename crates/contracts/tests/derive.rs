@@ -1,6 +1,6 @@
 //! Tests the declarations that `#[derive(Event)]` generates.
 
-use contracts::{Contract, Event, Outcome, Publishes, declare, publishes};
+use sagamesh_contracts::{Contract, Event, Outcome, Publishes, declare, publishes};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::json;

@@ -4,8 +4,8 @@
 //! a refund on an earlier sale, or a waiting list on an order that was refused meanwhile. So where no order goes as the capture did,
 //! the other flows of its file are brought in.
 
-use replay::state::Sections;
-use replay::{Flow, StoredEvent};
+use capture::state::Sections;
+use capture::{Flow, StoredEvent};
 use uuid::Uuid;
 
 /// The most flows with which one is explored together, one after the other. Each such search is far larger than that of one flow.

@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use capture::{Flow, Services, StoredEvent, give_up, state};
 use cli_base::outcome::Failure;
-use contracts::Roles;
 use envelope::json::Json;
 use project::Project;
-use replay::{Flow, Services, StoredEvent, give_up, state};
+use sagamesh_contracts::Roles;
 use sandbox::rows::leaves;
 use serde_json::{Value, json};
 

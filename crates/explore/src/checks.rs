@@ -3,13 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
+use capture::{Flow, StoredEvent};
 use cli_base::json::entries;
 use cli_base::outcome::Failure;
 use envelope::text;
 use flows::TimelineEvent;
 use flows::graph::{Graph, Reactions};
 use project::Project;
-use replay::{Flow, StoredEvent};
 use sandbox::judge::{self, Judge, Judged, Trial};
 use sqlx::postgres::PgRow;
 use sqlx::{AssertSqlSafe, Column, Connection, PgConnection, Row};

@@ -4,11 +4,11 @@
 
 use std::path::{Path, PathBuf};
 
+use capture::{Capture, Flow, Header, Services};
 use cli_base::clock;
 use cli_base::outcome::Failure;
 use cli_base::output::say;
 use project::Project;
-use replay::{Capture, Flow, Header, Services};
 use sandbox::contracts::{Contracts, Findings};
 use sandbox::errors::{did_not_start, exit_on_signal, failed};
 use sandbox::output::Output;
@@ -218,5 +218,9 @@ impl<'a> Command<'a> {
 
 /// Gives an error of the sandbox its exit code, so that it is not taken for an interleaving that failed.
 fn broke_down(file: &Path, error: anyhow::Error) -> anyhow::Error {
-    if error.is::<Failure>() { error } else { failed(file, error.downcast().unwrap_or_else(replay::RunError::Sandbox)) }
+    if error.is::<Failure>() {
+        error
+    } else {
+        failed(file, error.downcast().unwrap_or_else(capture::RunError::Sandbox))
+    }
 }

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use contracts::Roles;
+use capture::{Flow, StoredEvent};
 use flows::display_name;
 use flows::graph::{Graph, Reactions};
-use replay::{Flow, StoredEvent};
+use sagamesh_contracts::Roles;
 use sandbox::teams::{self, Names};
 
 use crate::checklist::{Check, Coverage};

@@ -6,8 +6,8 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use anyhow::Context;
+use capture::StoredEvent;
 use envelope::json::Json;
-use replay::StoredEvent;
 use sandbox::diverted::{DIVERT, OutboxRow};
 use sandbox::start;
 use serde_json::Value;
@@ -293,8 +293,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_step_from_a_restored_snapshot_reaches_the_same_state_at_another_time() {
-        let service = mesh::Service::new("rewound", "1", sqlx::migrate::Migrator::DEFAULT);
-        let (throwaway, bed) = mesh::testing::TestBed::start(service).await.unwrap();
+        let service = sagamesh::Service::new("rewound", "1", sqlx::migrate::Migrator::DEFAULT);
+        let (throwaway, bed) = sagamesh::testing::TestBed::start(service).await.unwrap();
         let run = async |sql: &'static str| sqlx::raw_sql(sql).execute(bed.pool()).await.unwrap();
         run(r#"create table "Odd name" (id int generated always as identity primary key, t text, twice int generated always as (2 * id) stored);
                create table child (id serial, parent int references "Odd name" on delete cascade, data jsonb, at timestamptz default now());

@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
+use capture::{Flow, StoredEvent};
 use flows::display_name;
 use flows::graph::Graph;
-use replay::{Flow, StoredEvent};
 use uuid::Uuid;
 
 use crate::events::first_versions;

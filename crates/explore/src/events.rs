@@ -6,8 +6,8 @@
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::ops::Index;
 
+use capture::{Flow, StoredEvent};
 use envelope::{RawMessage, headers, ids};
-use replay::{Flow, StoredEvent};
 use uuid::Uuid;
 
 /// The headers that differ between two runs of one step, or by the length of the way to it.

@@ -6,7 +6,7 @@ use std::collections::{HashMap, HashSet};
 use std::rc::Rc;
 use std::time::Duration;
 
-use replay::{Delivery, Flow, StoredEvent};
+use capture::{Delivery, Flow, StoredEvent};
 use serde_json::Value;
 
 use crate::checks::Checks;

@@ -14,7 +14,7 @@ mod waits;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::rc::Rc;
 
-use replay::Flow;
+use capture::Flow;
 
 use crate::calls::is_give_up;
 use crate::checks::Checks;
@@ -325,7 +325,7 @@ impl<'a> Explorer<'a> {
 
     /// The subscriber of a step and the result of its outside call, without generated values. None if it makes no call.
     fn call_of(&self, Outcome { task, .. }: &Outcome) -> Option<String> {
-        let result = self.values.text(&replay::state::to_json(task.call.as_ref()?));
+        let result = self.values.text(&capture::state::to_json(task.call.as_ref()?));
         Some(format!(
             "{}/{} {} {result}",
             task.service,

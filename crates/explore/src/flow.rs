@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use capture::{Flow, StoredEvent};
 use flows::display_name;
-use replay::{Flow, StoredEvent};
 use uuid::Uuid;
 
 use crate::beginnings::{self, Beginning};

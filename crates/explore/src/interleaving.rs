@@ -1,7 +1,7 @@
 //! One interleaving of a flow's steps, as a timeline and as a flow that a replay follows. No I/O.
 
+use capture::{Delivery, Ending, Flow, StoredEvent, Turn};
 use envelope::json::Json;
-use replay::{Delivery, Ending, Flow, StoredEvent, Turn};
 use serde::Serialize;
 use serde_json::Value;
 
@@ -74,7 +74,7 @@ impl Interleaving {
             (of_silent_request.is_some() && !has_failed).then(|| "is accepted, and publishes nothing".to_owned());
         self.timeline.push(Line {
             scheduled: !task.is_delivery && event.is_scheduled(),
-            call: task.call.as_ref().map(|result| replay::state::to_json(result).to_string()),
+            call: task.call.as_ref().map(|result| capture::state::to_json(result).to_string()),
             published: first_versions(published).map(name_of).collect(),
             published_keys: first_versions(published).map(|event| event.metadata().key.clone()).collect(),
             ending: unusual.map(ToString::to_string).or(accepted),
@@ -82,7 +82,7 @@ impl Interleaving {
         });
         self.flow.deliveries.extend(unusual.cloned());
         self.calls.extend(task.captured_call().map(|call| (task.service.clone(), call)));
-        let name = if task.is_delivery { task.name.clone() } else { replay::publishing_turn(event) };
+        let name = if task.is_delivery { task.name.clone() } else { capture::publishing_turn(event) };
         let position = self.timeline.len();
         self.flow.turns.push(Turn { event: event.occurrence(), service: task.service.clone(), name, position });
     }
@@ -116,7 +116,7 @@ impl Interleaving {
             flow.states.extend(sections.into_state().map(|state| (service.clone(), state)));
         }
         // They are those of the captured order.
-        flow.set_writes(&replay::writes::WritesByStart::new());
+        flow.set_writes(&capture::writes::WritesByStart::new());
         Ok(flow)
     }
 }
@@ -154,7 +154,7 @@ impl Line {
         };
         let published = Vec::from_iter(self.published.iter().zip(&self.published_keys).map(keyed)).join(", ");
         let result = (!published.is_empty()).then(|| format!("publishes {published}")).or_else(|| self.ending.clone());
-        let call = self.call.as_ref().map(|result| match replay::give_up::error_in(result) {
+        let call = self.call.as_ref().map(|result| match capture::give_up::error_in(result) {
             Some(_) => "its call gives up".to_owned(),
             None => format!("its call returns {:.60}", plain_result(result)),
         });

@@ -34,6 +34,7 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use capture::Capture;
 use clap::Args;
 use cli_base::outcome::{Failure, Outcome};
 use cli_base::output::Format;
@@ -41,7 +42,6 @@ use cli_base::signals::Signals;
 use client::selection::Selection;
 use client::with::With;
 use project::Project;
-use replay::Capture;
 use sandbox::load::Load;
 use sandbox::network::{Isolation, Network};
 use tokio_util::task::AbortOnDropHandle;

@@ -172,7 +172,7 @@ impl fmt::Display for FlowReport {
             writeln!(f, "    {:>width$}  {}", HumanCount(*orders).to_string(), Escaped(ending))?;
         }
         if !self.narrowed_by_key_order.is_empty() {
-            let (setting, services) = (nats_rules::KEY_ORDER, joined(&self.narrowed_by_key_order, ", "));
+            let (setting, services) = (protocol::nats::KEY_ORDER, joined(&self.narrowed_by_key_order, ", "));
             writeln!(f, "  not tried: the orders that {setting} rules out in {services}")?;
         }
         gaps.iter().try_for_each(|why| writeln!(f, "  cut short: {}", Escaped(why)))?;

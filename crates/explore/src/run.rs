@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use replay::StoredEvent;
+use capture::StoredEvent;
 
 /// An event's type without its version, and its key.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]

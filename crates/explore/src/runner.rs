@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Context;
-use nats_rules::KeyOrder;
-use replay::protocol::{NO_CALL_RESULT, REFUSED, Reply, Request};
-use replay::state::Sections;
-use replay::{Delivery, Flow, Sandbox, Services, StoredEvent};
+use capture::protocol::{NO_CALL_RESULT, REFUSED, Reply, Request};
+use capture::state::Sections;
+use capture::{Delivery, Flow, Sandbox, Services, StoredEvent};
+use protocol::nats::KeyOrder;
 use sandbox::servers::Servers;
 use sandbox::stepped::SteppedMesh;
 use serde_json::{Value, json};
@@ -140,7 +140,7 @@ impl Runner {
             Some((service.clone(), sections.into_state()?))
         };
         let states = flow.states.keys().filter_map(undisturbed).collect();
-        replay::import(&mut self.mesh, &Flow { states, ..flow.clone() }).await?;
+        capture::import(&mut self.mesh, &Flow { states, ..flow.clone() }).await?;
         let mut snapshots = Snapshots::new();
         for (name, database) in &mut self.databases {
             snapshots.insert(name.clone(), database.save_start().await?);
@@ -156,7 +156,7 @@ impl Runner {
         let (reply, ran) = self.send(from, task, false).await?;
         let Reply::Delivered(delivery) = reply else { anyhow::bail!("{} cannot be stepped: {reply:?}", task.service) };
         if let Some(error) = delivery.error.as_ref().filter(|error| error.contains(NO_CALL_RESULT)) {
-            return Ok(Err(Refusal::NoCallResult { can_give_up: error.contains(replay::give_up::POSSIBLE) }));
+            return Ok(Err(Refusal::NoCallResult { can_give_up: error.contains(capture::give_up::POSSIBLE) }));
         }
         let error =
             delivery.ending.is_failure().then(|| delivery.error.clone().unwrap_or_else(|| delivery.to_string()));

@@ -6,8 +6,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use capture::StoredEvent;
 use flows::graph::Reactions;
-use replay::StoredEvent;
 use uuid::Uuid;
 
 use crate::run::Named;

@@ -6,13 +6,13 @@
 
 use std::collections::BTreeSet;
 
-use contracts::Roles;
-use contracts::catalogue::Reaction;
-use contracts::flow::Step;
+use capture::Services;
 use flows::TimelineEvent;
 use flows::graph::Graph;
 use project::catalogue::Catalogue;
-use replay::Services;
+use sagamesh_contracts::Roles;
+use sagamesh_contracts::catalogue::Reaction;
+use sagamesh_contracts::flow::Step;
 use sandbox::judge::{self, Judged, Trial};
 
 use crate::run::{Named, Run, Trigger, includes};

@@ -7,10 +7,10 @@
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 
+use capture::{Flow, Services, StoredEvent};
 use envelope::{Metadata, ids};
 use flows::graph::Reactions;
-use nats_rules::KeyOrder;
-use replay::{Flow, Services, StoredEvent};
+use protocol::nats::KeyOrder;
 use uuid::Uuid;
 
 use crate::events::{Events, Ids};
@@ -89,7 +89,7 @@ pub(crate) struct Steps {
 
 impl Steps {
     pub(crate) fn new(flow: &Flow, running: &Services, actions: &BTreeSet<String>, rounds: usize, ids: Ids) -> Self {
-        let inputs = replay::inputs(flow, running, actions);
+        let inputs = capture::inputs(flow, running, actions);
         let fixed = inputs.iter().flatten().map(StoredEvent::occurrence).collect();
         let mut steps = Self { rounds, events: Events::new(flow, &fixed, ids), ..Self::default() };
         for (name, description) in running {
@@ -319,7 +319,7 @@ fn start_of_linked_flow(flow: &Flow, request: &StoredEvent) -> Option<Uuid> {
 
 #[cfg(test)]
 mod tests {
-    use replay::protocol::Description;
+    use capture::protocol::Description;
 
     use super::*;
     use crate::events::sample;

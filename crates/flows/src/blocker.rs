@@ -3,10 +3,10 @@
 use std::collections::HashMap;
 use std::fmt;
 
-use control::explain::{Blocked, Blocker};
-use control::subscriber::PAUSED;
+use cli_base::text::Escaped;
+use protocol::explain::{Blocked, Blocker};
+use protocol::subscriber::PAUSED;
 use serde::Serialize;
-use terminal::Escaped;
 use uuid::Uuid;
 
 use crate::diagnosis::{Cause, Diagnosis};

@@ -2,9 +2,9 @@
 
 mod text;
 
-use control::explain::FAILED_AFTER_CLAIM;
-use control::subscriber::PAUSED;
 use envelope::Timestamp;
+use protocol::explain::FAILED_AFTER_CLAIM;
+use protocol::subscriber::PAUSED;
 use serde::Serialize;
 use uuid::Uuid;
 

@@ -1,6 +1,6 @@
 //! Tells a dead letter from the other deliveries that a service keeps beside them.
 
-use control::subscriber::PAUSED;
+use protocol::subscriber::PAUSED;
 
 /// Whether a delivery with this state and reason has failed and waits for a person. One that is parked for a retry, for a pause or
 /// behind another goes on without being touched.

@@ -4,8 +4,8 @@ mod diagnoser;
 mod findings;
 mod lane;
 
-use control::explain::Delivered;
-use control::subscriber::PAUSED;
+use protocol::explain::Delivered;
+use protocol::subscriber::PAUSED;
 
 use super::evidence::Evidence;
 use super::heartbeat::Retry;

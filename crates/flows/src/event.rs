@@ -77,7 +77,7 @@ impl RecordedEvent {
         let metadata = &self.metadata;
         metadata.is_scheduled()
             || links::is_caused_elsewhere(metadata)
-            || control::act::is_of_act(metadata)
+            || protocol::act::is_of_act(metadata)
             || metadata.may_follow_another_key()
     }
 

@@ -1,6 +1,6 @@
 //! The evidence that services report about the deliveries of some flows.
 
-use control::explain::{self, Delivered};
+use protocol::explain::{self, Delivered};
 use serde::Deserialize;
 
 use crate::heartbeat::{Handler, Heartbeat};

@@ -4,9 +4,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use contracts::catalogue::{Reaction, ServiceEntry};
-use contracts::flow::Flow;
-use contracts::{OutcomeKind, Roles};
+use sagamesh_contracts::catalogue::{Reaction, ServiceEntry};
+use sagamesh_contracts::flow::Flow;
+use sagamesh_contracts::{OutcomeKind, Roles};
 
 /// Events, as `<domain>.<event>`.
 pub type Names = BTreeSet<String>;

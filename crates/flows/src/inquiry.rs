@@ -2,7 +2,7 @@
 
 use std::collections::{HashMap, HashSet};
 
-use contracts::catalogue::{Reaction, ServiceEntry};
+use sagamesh_contracts::catalogue::{Reaction, ServiceEntry};
 use uuid::Uuid;
 
 use crate::lineage::Lineage;

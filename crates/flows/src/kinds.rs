@@ -5,9 +5,9 @@ mod setbacks;
 
 use std::collections::BTreeSet;
 
-use contracts::Roles;
-use contracts::catalogue::ServiceEntry;
-use contracts::flow::{Flow, Step};
+use sagamesh_contracts::Roles;
+use sagamesh_contracts::catalogue::ServiceEntry;
+use sagamesh_contracts::flow::{Flow, Step};
 
 use crate::graph::Graph;
 use prospects::Prospects;

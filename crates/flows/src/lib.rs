@@ -59,7 +59,6 @@ mod waits;
 
 pub use alike::{fold_alike, fold_rounds};
 pub use blocker::{BlockedDelivery, Blockers};
-pub use control::explain::{Blocked, Blocker, Delivered, Scheduled};
 pub use dead_letter::is_dead_letter;
 pub use diagnosis::{Diagnoser, Diagnosis};
 pub use event::{ROUTE_PROBED, RecordedEvent, display_name, raw_message};
@@ -71,6 +70,7 @@ pub use outline::Outline;
 pub use outlook::{Outlook, Outlooks};
 pub use parts::{OpenPart, Parts, Tally};
 pub use progress::Expected;
+pub use protocol::explain::{Blocked, Blocker, Delivered, Scheduled};
 pub use questions::questions;
 pub use sagas::saga_question;
 pub use settlement::LastDeliveries;

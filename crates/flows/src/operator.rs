@@ -13,7 +13,7 @@ use std::fmt::Display;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use control::Request;
+use protocol::Request;
 
 pub use batch::Batch;
 pub use planned::{PlannedAct, Status};

@@ -161,7 +161,7 @@ impl Outline {
         if event.metadata.is_scheduled() {
             self.last_scheduled = Some(sequence);
         }
-        if control::act::is_record(&event.metadata) {
+        if protocol::act::is_record(&event.metadata) {
             self.acts += 1;
         } else {
             self.latest = self.latest.max(Some((event.metadata.time.unix_millis(), sequence)));

@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use control::act::{Action, Preview};
-use control::explain::Blocker;
-use control::holdup::{Holdups, HoldupsRequest};
-use terminal::Escaped;
+use cli_base::text::Escaped;
+use protocol::act::{Action, Preview};
+use protocol::explain::Blocker;
+use protocol::holdup::{Holdups, HoldupsRequest};
 use uuid::Uuid;
 
 use crate::blocker::Named;

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use contracts::flow::Step;
 use envelope::Timestamp;
+use sagamesh_contracts::flow::Step;
 use serde::Serialize;
 use uuid::Uuid;
 

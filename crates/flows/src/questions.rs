@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use contracts::catalogue::ServiceEntry;
+use sagamesh_contracts::catalogue::ServiceEntry;
 use uuid::Uuid;
 
 use crate::inquiry::Delivery;

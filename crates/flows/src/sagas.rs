@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use contracts::catalogue::ServiceEntry;
-use control::explain::{ASKED_MAX, ExplainRequest};
-use control::saga::SagasRequest;
+use protocol::explain::{ASKED_MAX, ExplainRequest};
+use protocol::saga::SagasRequest;
+use sagamesh_contracts::catalogue::ServiceEntry;
 
 use crate::timeline::TimelineEvent;
 

@@ -1,8 +1,8 @@
 //! Scheduled events, which only the services know of until they are published.
 
-use contracts::catalogue::ServiceEntry;
-use control::explain::Scheduled;
 use envelope::Timestamp;
+use protocol::explain::Scheduled;
+use sagamesh_contracts::catalogue::ServiceEntry;
 
 use crate::event::service_of;
 use crate::progress::Expected;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use contracts::catalogue::ServiceEntry;
+use sagamesh_contracts::catalogue::ServiceEntry;
 
 use crate::heartbeat::Heartbeat;
 use crate::timeline::Timeline;

@@ -9,9 +9,9 @@ mod waits;
 
 use std::time::Duration;
 
-use contracts::catalogue::ServiceEntry;
-use contracts::flow::{Flow, Step};
 use envelope::{EventType, Metadata, Timestamp, ids};
+use sagamesh_contracts::catalogue::ServiceEntry;
+use sagamesh_contracts::flow::{Flow, Step};
 use serde_json::json;
 use uuid::Uuid;
 

@@ -5,8 +5,8 @@ mod text;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
-use contracts::flow::Flow;
 use envelope::{Timestamp, ids};
+use sagamesh_contracts::flow::Flow;
 use serde::Serialize;
 use uuid::Uuid;
 

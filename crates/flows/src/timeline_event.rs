@@ -1,7 +1,7 @@
 //! One event of a timeline, with its versions and copies.
 
-use control::act;
 use envelope::Timestamp;
+use protocol::act;
 use serde::Serialize;
 use serde_json::Value;
 use uuid::Uuid;

@@ -10,7 +10,7 @@ mod survey;
 mod text;
 mod wait;
 
-use control::explain::Scheduled;
+use protocol::explain::Scheduled;
 use serde::Serialize;
 
 use crate::diagnosis::{Cause, Diagnosis};

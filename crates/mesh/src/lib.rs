@@ -7,7 +7,7 @@
 //! An event is a struct in the project's crate `events`. Events with the same key are delivered in order.
 //!
 //! ```
-//! use contracts::Event;
+//! use sagamesh_contracts::Event;
 //!
 //! #[derive(serde::Serialize, serde::Deserialize, schemars::JsonSchema, Event)]
 //! #[event(domain = "hotels", key = trip_id)]
@@ -21,13 +21,13 @@
 //! however often the event is delivered. An error rolls everything back, and the delivery is retried.
 //!
 //! ```no_run
-//! # #[derive(serde::Serialize, serde::Deserialize, schemars::JsonSchema, contracts::Event)]
+//! # #[derive(serde::Serialize, serde::Deserialize, schemars::JsonSchema, sagamesh_contracts::Event)]
 //! # #[event(domain = "trips", key = trip_id)]
 //! # pub struct TripRequested { trip_id: uuid::Uuid }
-//! # #[derive(serde::Serialize, serde::Deserialize, schemars::JsonSchema, contracts::Event)]
+//! # #[derive(serde::Serialize, serde::Deserialize, schemars::JsonSchema, sagamesh_contracts::Event)]
 //! # #[event(domain = "flights", key = trip_id)]
 //! # pub struct FlightBooked { trip_id: uuid::Uuid }
-//! use mesh::prelude::*;
+//! use sagamesh::prelude::*;
 //!
 //! #[subscriber("book-flight", publishes![FlightBooked])]
 //! async fn book_flight(tx: &mut Tx, event: TripRequested) -> Result<Handled, Failure> {
@@ -41,7 +41,7 @@
 //! A [`Service`] lists its handlers. The runtime adds the relay, the consumer, HTTP, configuration, metrics and graceful shutdown.
 //!
 //! ```no_run
-//! # #[derive(serde::Serialize, serde::Deserialize, schemars::JsonSchema, contracts::Event)]
+//! # #[derive(serde::Serialize, serde::Deserialize, schemars::JsonSchema, sagamesh_contracts::Event)]
 //! # #[event(domain = "trips", key = trip_id)]
 //! # pub struct TripRequested { trip_id: uuid::Uuid }
 //! # mod sqlx {
@@ -50,7 +50,7 @@
 //! # }
 //! # #[subscriber("book-flight")]
 //! # async fn book_flight(_: &mut Tx, _: TripRequested) -> Result<Handled, Failure> { Ok(Handled::Effect) }
-//! use mesh::prelude::*;
+//! use sagamesh::prelude::*;
 //!
 //! fn service() -> Service {
 //!     Service::new("flights", env!("CARGO_PKG_VERSION"), sqlx::migrate!()).subscribe(BookFlight)
@@ -66,15 +66,15 @@
 //! With the feature `testing`, a `TestBed` runs the real delivery path on a throwaway PostgreSQL database, without a broker.
 //!
 //! ```no_run
-//! # #[derive(serde::Serialize, serde::Deserialize, schemars::JsonSchema, contracts::Event)]
+//! # #[derive(serde::Serialize, serde::Deserialize, schemars::JsonSchema, sagamesh_contracts::Event)]
 //! # #[event(domain = "trips", key = trip_id)]
 //! # pub struct TripRequested { trip_id: uuid::Uuid }
-//! # #[derive(serde::Serialize, serde::Deserialize, schemars::JsonSchema, contracts::Event)]
+//! # #[derive(serde::Serialize, serde::Deserialize, schemars::JsonSchema, sagamesh_contracts::Event)]
 //! # #[event(domain = "flights", key = trip_id)]
 //! # pub struct FlightBooked { trip_id: uuid::Uuid }
-//! use mesh::testing::TestBed;
+//! use sagamesh::testing::TestBed;
 //!
-//! async fn a_trip_gets_one_flight(service: mesh::Service, request: TripRequested) -> anyhow::Result<()> {
+//! async fn a_trip_gets_one_flight(service: sagamesh::Service, request: TripRequested) -> anyhow::Result<()> {
 //!     let (_database, bed) = TestBed::start(service).await?;
 //!     bed.deliver(&request).await?;
 //!     assert_eq!(bed.published::<FlightBooked>().await?.len(), 1);
@@ -107,6 +107,7 @@ mod outbox;
 mod postgres;
 mod recovery;
 mod runtime;
+mod sidecar;
 mod store;
 #[cfg(feature = "testing")]
 pub mod testing;
@@ -119,7 +120,7 @@ pub use base::backoff::Backoff;
 pub use base::context::ServiceContext;
 pub use base::ops::{Ops, OpsEvent};
 pub use base::{clock, config, telemetry};
-pub use contracts::{Publishes, publishes};
+pub use capture::StoredEvent;
 pub use delivery::{DeadReason, ParkReason, Retry, RetryCause, Verdict};
 pub use envelope::{ContextError, ContextKey, FlowContext};
 pub use handler::call::{Call, CallSubscriber, GaveUp};
@@ -143,15 +144,15 @@ pub use nats::bucket::{Bucket, Found, KvError, Lifetime};
 pub use outbox::PublishError;
 pub use outbox::schedule::Due;
 pub use postgres::schema::SchemaError;
-pub use replay::StoredEvent;
 pub use runtime::embedded::Embedded;
 pub use runtime::kv_service::KvService;
 pub use runtime::service::Service;
+pub use sagamesh_contracts::{Publishes, publishes};
 
 /// The crates whose types occur in this API and that a new service does not depend on itself.
 pub mod dependencies {
     #[doc(no_inline)]
-    pub use {clap, contracts, envelope, time, tokio_util, tracing_subscriber};
+    pub use {clap, envelope, sagamesh_contracts as contracts, time, tokio_util, tracing_subscriber};
 }
 
 /// For the time limits of `meshctl`. Not part of the API.
@@ -177,11 +178,11 @@ pub mod remote {
     pub use crate::handler::failure::Thrown;
     pub use crate::handler::kind::{Kind, Mode};
     pub use crate::handler::options::Options;
-    pub use crate::handler::remote::health::{Condition, HealthCheck, ProgramHealth};
+    pub use crate::sidecar::handler::health::{Condition, HealthCheck, ProgramHealth};
     #[cfg(feature = "cron")]
-    pub use crate::handler::remote::library::RemoteCron;
-    pub use crate::handler::remote::library::{Answer, Library, Program, RemoteOperation, RouteRequest};
-    pub use crate::handler::remote::{ClosedConnection, Post, RemoteSubscriber, RepliedEvent, ReplyEvent, Transport};
+    pub use crate::sidecar::handler::library::RemoteCron;
+    pub use crate::sidecar::handler::library::{Answer, Library, Program, RemoteOperation, RouteRequest};
+    pub use crate::sidecar::handler::{ClosedConnection, Post, RemoteSubscriber, RepliedEvent, ReplyEvent, Transport};
 }
 
 /// Support for the code that the attributes generate. Not part of the API.
@@ -191,10 +192,13 @@ pub mod derived {
         PureStep, Step, StepVisitor, TxStep, parse_key, step_name, step_name_len,
     };
     pub use crate::handler::subscriber::FromReceived;
-    pub use contracts::derived::{Lift, text};
+    pub use sagamesh_contracts::derived::{Lift, text};
     pub use sqlx::{Error as SqlError, PgPool};
 }
 
+/// The envelope of an event, as [`Received`] holds it.
+#[doc(inline)]
+pub use envelope::Metadata;
 /// Turns an `async fn` that calls another system, and one that records its result, into a [`CallSubscriber`].
 ///
 /// The attribute defines a struct as [`#[subscriber]`](macro@subscriber) does, for [`Service::subscribe_call`]. The function takes
@@ -211,12 +215,12 @@ pub mod derived {
 ///
 /// # Examples
 /// ```
-/// # #[derive(serde::Serialize, serde::Deserialize, schemars::JsonSchema, contracts::Event)]
+/// # #[derive(serde::Serialize, serde::Deserialize, schemars::JsonSchema, sagamesh_contracts::Event)]
 /// # #[event(domain = "trips", key = trip_id)]
 /// # pub struct TripRequested { trip_id: uuid::Uuid }
 /// # struct Airline;
 /// # impl Airline { async fn issue(&self, _: uuid::Uuid, _: uuid::Uuid) -> std::io::Result<String> { Ok(String::new()) } }
-/// use mesh::prelude::*;
+/// use sagamesh::prelude::*;
 ///
 /// const PATIENT: Policy = Policy { attempts_max: 70, ..Policy::DEFAULT };
 ///
@@ -232,7 +236,7 @@ pub mod derived {
 ///
 /// assert_eq!(IssueTicket(Airline).policy().attempts_max, 70);
 /// ```
-pub use contracts_derive::call;
+pub use macros::call;
 /// Turns an `async fn` into an HTTP [`Operation`](http::Operation).
 ///
 /// The attribute defines a struct as [`#[subscriber]`](macro@subscriber) does, for [`Service::post`] or [`Service::put`]. The
@@ -247,11 +251,11 @@ pub use contracts_derive::call;
 ///
 /// # Examples
 /// ```
-/// # #[derive(serde::Serialize, serde::Deserialize, schemars::JsonSchema, contracts::Event)]
+/// # #[derive(serde::Serialize, serde::Deserialize, schemars::JsonSchema, sagamesh_contracts::Event)]
 /// # #[event(domain = "trips", key = trip_id)]
 /// # pub struct TripCancelled { trip_id: uuid::Uuid }
-/// use mesh::http::Path;
-/// use mesh::prelude::*;
+/// use sagamesh::http::Path;
+/// use sagamesh::prelude::*;
 ///
 /// /// Served with `service.post("/trips/{trip_id}/cancel", CancelTrip)`.
 /// #[operation("cancel-trip", publishes![TripCancelled], only_publishes = true)]
@@ -262,7 +266,7 @@ pub use contracts_derive::call;
 ///
 /// assert_eq!(CancelTrip::NAME, "cancel-trip");
 /// ```
-pub use contracts_derive::operation;
+pub use macros::operation;
 /// Turns a type into the state of a [`Saga`], and its methods that are marked `#[step]` into subscribers.
 ///
 /// There is one state for each key, which begins as `Default::default()`. The runtime locks and loads it, calls the step, and saves
@@ -293,12 +297,12 @@ pub use contracts_derive::operation;
 /// # Examples
 /// ```
 /// # macro_rules! events { ($($name:ident)*) => { $(
-/// #     #[derive(serde::Serialize, serde::Deserialize, schemars::JsonSchema, contracts::Event)]
+/// #     #[derive(serde::Serialize, serde::Deserialize, schemars::JsonSchema, sagamesh_contracts::Event)]
 /// #     #[event(domain = "trips", key = trip_id)]
 /// #     pub struct $name { trip_id: uuid::Uuid }
 /// # )* } }
 /// # events!(FlightBooked HotelBooked FlightRefused TripConfirmed HotelUnneeded);
-/// use mesh::prelude::*;
+/// use sagamesh::prelude::*;
 ///
 /// #[derive(serde::Serialize, serde::Deserialize)]
 /// struct Trip { parts: Join }
@@ -314,12 +318,13 @@ pub use contracts_derive::operation;
 ///     }
 /// }
 /// ```
-pub use contracts_derive::saga;
+pub use macros::saga;
 /// Turns an `async fn` into a [`Subscriber`].
 ///
 /// The attribute defines a struct with the function's name in camel case, and with its visibility and documentation. Pass that
 /// struct to [`Service::subscribe`]. The function takes `&mut Tx`, or `&mut Kv` in a service without a database, and then the event.
-/// To get the envelope and the attempt number too, take a [`Received`] instead.
+/// To get the envelope and the attempt number too, take a [`Received`] instead. It returns `Result<(), Failure>`, or a [`Handled`] in
+/// place of `()` if it may have to say why it did nothing.
 ///
 /// A further first parameter `&T`, such as a client or settings, becomes the struct's field: `.subscribe(BookFlight(fares))`.
 ///
@@ -338,10 +343,10 @@ pub use contracts_derive::saga;
 ///
 /// # Examples
 /// ```
-/// # #[derive(serde::Serialize, serde::Deserialize, schemars::JsonSchema, contracts::Event)]
+/// # #[derive(serde::Serialize, serde::Deserialize, schemars::JsonSchema, sagamesh_contracts::Event)]
 /// # #[event(domain = "trips", key = trip_id)]
 /// # pub struct TripRequested { trip_id: uuid::Uuid }
-/// use mesh::prelude::*;
+/// use sagamesh::prelude::*;
 ///
 /// #[subscriber("note-trip", publishes![], shares_transactions = false)]
 /// async fn note_trip(tx: &mut Tx, received: Received<TripRequested>) -> Result<Handled, Failure> {
@@ -351,12 +356,9 @@ pub use contracts_derive::saga;
 ///
 /// assert_eq!((NoteTrip::NAME, NoteTrip::SHARES_TRANSACTIONS), ("note-trip", false));
 /// ```
-pub use contracts_derive::subscriber;
-/// The envelope of an event, as [`Received`] holds it.
-#[doc(inline)]
-pub use envelope::Metadata;
+pub use macros::subscriber;
 
-/// Everything that a handler imports: `use mesh::prelude::*;`.
+/// Everything that a handler imports: `use sagamesh::prelude::*;`.
 pub mod prelude {
     pub use crate::http::{NoBody, Operation, Problem, Reply, RequestHead};
     pub use crate::{

@@ -3,10 +3,6 @@
 mod help;
 mod names;
 
-use authoring::contracts;
-use authoring::graph::Draw;
-use authoring::scaffold::{Init, New, Pull, Upgrade};
-use authoring::sync::SyncFiles;
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use clap_complete::Shell;
 use cli_base::outcome::{EXIT_CODES, Outcome};
@@ -15,6 +11,10 @@ use client::selection::Selection;
 use explore::Explore;
 use futures_util::future::LocalBoxFuture;
 use sandbox::network::{HOLDER_COMMAND, Holder};
+use scaffold::contracts;
+use scaffold::generate::{Init, New, Pull, Upgrade};
+use scaffold::graph::Draw;
+use scaffold::sync::SyncFiles;
 use sidecar::Relay;
 
 use crate::commands::capture::Capture;
@@ -28,7 +28,7 @@ use crate::commands::reconcile::Reconcile;
 use crate::commands::replay::Replay;
 use crate::commands::retire::Retire;
 use crate::commands::run::Run;
-use crate::commands::{dead, demo, flows, nats, outbox, pod, secrets, shop, subscribers};
+use crate::commands::{dead, demo, flows, nats, outbox, pod, secrets, subscribers};
 
 /// Sagamesh: create, run and operate event-driven services on PostgreSQL and NATS JetStream
 #[derive(Debug, Parser)]
@@ -60,8 +60,6 @@ enum Verb {
     Dev(Dev),
     /// Start the project, send its demo requests and print each flow; exits 1 unless all flows finish or rest
     Demo(Demo),
-    #[command(flatten)]
-    Shop(shop::Verb),
     /// List flows, show their timelines, explain why they are stuck, and repair them
     #[command(subcommand)]
     Flows(FlowsVerb),
@@ -101,7 +99,7 @@ enum Verb {
     /// comparison failed
     Reconcile(Reconcile),
     /// Plan, apply and diff the streams, buckets and consumers declared in nats/
-    Streams(streams::Streams),
+    Streams(deploy::Streams),
     /// Retire a service, an event or a version; exits 1 while something deployed depends on it
     Retire(Retire),
     /// Generate the permissions and keys of the NATS users
@@ -147,7 +145,7 @@ impl Cli {
     /// Parses this process's command line, with the project's services and subscribers in any spelling that `new` takes.
     /// Exits on a usage error.
     pub fn parse_in_project() -> Self {
-        let matches = help::grouped(help::without_unused_flags(Self::command()), help::is_in_shop()).get_matches();
+        let matches = help::grouped(help::without_unused_flags(Self::command())).get_matches();
         let typed = Self::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
         let Ok(Some(project)) = typed.selection.project() else { return typed };
         let command = names::Names::of(&project).respell(Self::command());
@@ -173,15 +171,12 @@ impl Cli {
             Verb::New(new) => Box::pin(async move { new.run(&selection, format).await }),
             Verb::Upgrade(upgrade) => Box::pin(async move { upgrade.run(&selection, format).await }),
             Verb::Sync(sync) => Box::pin(async move { sync.run(&selection, format).await }),
-            Verb::Check(check) => {
-                Box::pin(async move { check.run(&selection, shop::contracts::check_sources, format).await })
-            }
+            Verb::Check(check) => Box::pin(async move { check.run(&selection, format).await }),
             Verb::Dev(dev) => Box::pin(async move {
                 dev.refuse_address(&selection)?;
                 dev.of_project(selection.project_dir()).run(selection.into_state_dir(), format).await
             }),
             Verb::Demo(demo) => Box::pin(async move { demo.of_project(selection.project_dir()).run(format).await }),
-            Verb::Shop(command) => Box::pin(async move { command.run(&selection, format).await }),
             Verb::Run(run) => Box::pin(async move { run.run(&selection).await }),
             Verb::Digest(digest) => Box::pin(async move { digest.run(&selection, format) }),
             Verb::Sidecar(sidecar) => Box::pin(async move { sidecar.run() }),
@@ -273,15 +268,12 @@ mod tests {
     }
 
     #[test]
-    fn the_help_lists_each_command_once_and_those_of_the_shop_only_there() {
-        for is_in_shop in [true, false] {
-            let help = help::grouped(Cli::command(), is_in_shop).render_help().to_string();
-            for command in Cli::command().get_subcommands() {
-                let name = command.get_name();
-                let is_listed = !command.is_hide_set() && (is_in_shop || !shop::Verb::has_subcommand(name));
-                let rows = help.lines().filter(|row| row.starts_with(&format!("  {name} ")));
-                assert_eq!(rows.count(), usize::from(is_listed), "{name}:\n{help}");
-            }
+    fn the_help_lists_each_command_once() {
+        let help = help::grouped(Cli::command()).render_help().to_string();
+        for command in Cli::command().get_subcommands() {
+            let name = command.get_name();
+            let rows = help.lines().filter(|row| row.starts_with(&format!("  {name} ")));
+            assert_eq!(rows.count(), usize::from(!command.is_hide_set()), "{name}:\n{help}");
         }
     }
 }

@@ -4,7 +4,6 @@ pub(crate) mod capture;
 pub(crate) mod check;
 pub(crate) mod dead;
 pub(crate) mod demo;
-mod demo_run;
 pub(crate) mod dev;
 pub(crate) mod digest;
 pub(crate) mod doctor;
@@ -20,6 +19,4 @@ pub(crate) mod replay;
 pub(crate) mod retire;
 pub(crate) mod run;
 pub(crate) mod secrets;
-#[cfg_attr(not(feature = "shop"), path = "commands/no_shop.rs")]
-pub mod shop;
 pub(crate) mod subscribers;

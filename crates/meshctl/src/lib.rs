@@ -14,4 +14,3 @@ mod commands;
 
 pub use cli_base::outcome;
 pub use commands::flows::timeline;
-pub use commands::shop;

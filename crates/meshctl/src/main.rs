@@ -11,9 +11,6 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
     cli_base::runtime::block_on(async {
-        if let Some(code) = meshctl::shop::services::run_if_asked().await {
-            return code;
-        }
         if let Some(code) = sidecar::run_if_asked().await {
             return code;
         }

@@ -15,8 +15,8 @@ use rig::browser::{self, Browser, Entry};
 use rig::tour::Reader;
 use rig::{Dev, PATIENCE, Project, Ran, checkout};
 use rustix::process::{Pid, Signal, kill_process};
+use sagamesh_testkit::wait;
 use serde_json::{Value, json};
-use testkit::wait;
 use uuid::Uuid;
 
 /// The output of `meshctl demo`, which builds the services. The other tests reuse those binaries.
@@ -65,7 +65,7 @@ async fn a_plain_client_reads_the_events(record: &DevRecord, order_id: &str) {
 /// A suspended service is reported as the cause, by both `flows show` and `flows stuck`.
 async fn a_stuck_flow_names_the_suspended_service(dev: &Dev) {
     dev.signal("inventory", 0, Signal::STOP);
-    let order = dev.json(0, "order").await;
+    let order = dev.shop().json(0, "order").await;
     let order_id = order["order_id"].as_str().unwrap();
     let (stuck, exit_code) = wait::until("the cause", PATIENCE, || async {
         let output = dev.run("flows stuck --open --json").await;
@@ -120,7 +120,7 @@ async fn a_detached_run_serves_orders_survives_a_crash_and_stops_cleanly() {
     sqlx::raw_sql("create database shadow_of_an_orm").execute(&database).await.unwrap();
     database.close().await;
 
-    let order = dev.json(0, "order --wait").await;
+    let order = dev.shop().json(0, "order --wait").await;
     assert_eq!(order["status"], "confirmed");
     let order_id = order["order_id"].as_str().unwrap();
     // `--wait` reads the order's row, which is committed before the relay publishes its event.
@@ -133,7 +133,7 @@ async fn a_detached_run_serves_orders_survives_a_crash_and_stops_cleanly() {
     let flow = dev.json(0, &["flows", "show", order_id]).await;
     assert_eq!(flow["facts"].as_array().unwrap().len(), 4, "{flow}");
     dev.expect(1, "flows show 0198c2f0-0000-7000-8000-000000000001").await;
-    dev.expect(1, "order --sku poster --wait").await;
+    dev.shop().expect(1, "order --sku poster --wait").await;
     dev.expect(0, "streams diff").await;
     dev.expect(0, "outbox status").await;
     doctor_probes_every_route(&dev).await;
@@ -153,11 +153,12 @@ async fn a_detached_run_serves_orders_survives_a_crash_and_stops_cleanly() {
     );
     dev.expect(0, "flows stuck").await;
     let load = dev
+        .shop()
         .json(0, "load --count 12 --rate 20 --customers 3 --mix confirmed=3,declined=1,out_of_stock=1,cancelled=1")
         .await;
     assert_eq!((&load["sent"], &load["unfinished"], &load["refused"]), (&12.into(), &0.into(), &0.into()), "{load}");
     assert!(load["latency"]["p99_ms"].as_i64().unwrap() > 0);
-    dev.expect(2, "load --rate 0").await;
+    dev.shop().expect(2, "load --rate 0").await;
 
     a_stuck_flow_names_the_suspended_service(&dev).await;
 
@@ -169,7 +170,7 @@ async fn a_detached_run_serves_orders_survives_a_crash_and_stops_cleanly() {
     })
     .await
     .unwrap();
-    dev.expect(0, "order --wait").await;
+    dev.shop().expect(0, "order --wait").await;
 
     dev.expect(0, "dev stop").await;
     assert_eq!(processes(&dev), [""; 0]);
@@ -241,11 +242,14 @@ async fn the_four_demo_orders_end_as_expected() {
     let printed = String::from_utf8_lossy(&DEMONSTRATION.stderr);
     assert!(DEMONSTRATION.status.success(), "{printed}");
     let report: Value = serde_json::from_slice(&DEMONSTRATION.stdout).unwrap();
-    let orders = report["orders"].as_array().unwrap();
-    let titles: Vec<&str> = orders.iter().map(|order| order["title"].as_str().unwrap()).collect();
-    assert_eq!(titles, ["confirmed", "declined", "out of stock and refunded", "cancelled in flight"]);
-    let cancelled = orders[3]["timeline"]["facts"].as_array().unwrap();
-    assert!(cancelled.iter().any(|event| event["type"] == "payments.refund_issued.v1"));
+    let events = |order: &Value| rig::each(&order["timeline"]["facts"], "type").join(" ");
+    let orders = Vec::from_iter(report["requests"].as_array().unwrap().iter().map(events));
+    let [confirmed, declined, unknown, out_of_stock] = &orders[..] else { panic!("{report}") };
+    assert!(confirmed.ends_with("orders.order_confirmed.v1"), "{confirmed}");
+    assert!(declined.ends_with("payments.payment_declined.v1 orders.order_cancelled.v1"), "{declined}");
+    for refunded in [unknown, out_of_stock] {
+        assert!(refunded.ends_with("payments.refund_issued.v1 orders.order_cancelled.v1"), "{refunded}");
+    }
 }
 
 /// Publishes `OrderCancelled` for an order that was never placed, as the orders service would.

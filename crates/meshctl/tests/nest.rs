@@ -6,9 +6,9 @@ use std::net::SocketAddr;
 
 use rig::http::{self, reserve_port};
 use rig::{PATIENCE, Project, checkout, execute, expect, until};
+use sagamesh_testkit::{ChildProcess, Program, wait};
 use serde_json::json;
 use sqlx::PgPool;
-use testkit::{ChildProcess, Program, wait};
 
 const EXAMPLE: &str = "examples/nest";
 

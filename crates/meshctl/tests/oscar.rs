@@ -3,8 +3,8 @@
 
 use rig::http::reserve_port;
 use rig::{Project, checkout, execute, expect, until};
+use sagamesh_testkit::{ChildProcess, Nats, NatsOptions, Postgres, PostgresOptions};
 use sqlx::PgPool;
-use testkit::{ChildProcess, Nats, NatsOptions, Postgres, PostgresOptions};
 
 const ALLOCATED: &str = "select num_allocated from partner_stockrecord";
 

@@ -39,7 +39,7 @@ async function meshctl(...words) {
 /** @type {Record<string, Project>} */
 const projects = {
   shop: {
-    start: async () => JSON.parse(await meshctl("order", "--json")).order_id,
+    start: async () => JSON.parse((await promisify(execFile)(variable("SHOP"), ["order", "--json"])).stdout).order_id,
     events: ["OrderCreated", "PaymentProcessed", "InventoryReserved", "OrderConfirmed"],
     lanes: ["orders", "payments", "inventory"],
     worker: "inventory",

@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use async_nats::jetstream;
 use async_trait::async_trait;
-use contracts::Roles;
-use contracts::catalogue::ServiceEntry;
-use contracts::flow::Flow;
-use control::endpoint::Endpoint;
 use flows::Survey;
+use protocol::endpoint::Endpoint;
+use sagamesh_contracts::Roles;
+use sagamesh_contracts::catalogue::ServiceEntry;
+use sagamesh_contracts::flow::Flow;
 use serde_json::Value;
 
 use crate::view::{EventSchema, Finding};

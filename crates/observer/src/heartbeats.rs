@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use control::dead::Summary;
-use control::heartbeat::{Handler, Outbox, Reach};
 use envelope::Timestamp;
 use flows::Heartbeat;
+use protocol::dead::Summary;
+use protocol::heartbeat::{Handler, Outbox, Reach};
 use serde::Deserialize;
 use serde_json::Value;
 use tokio::time::Instant;
@@ -47,7 +47,7 @@ pub(crate) struct Details {
     pub(crate) started_at: Option<Timestamp>,
     pub(crate) outbox: Option<Outbox>,
     pub(crate) database: Option<Reach>,
-    pub(crate) rollback: Option<control::status::Rollback>,
+    pub(crate) rollback: Option<protocol::status::Rollback>,
     pub(crate) nats: Option<Reach>,
     pub(crate) clock_offset_ms: Option<i64>,
     pub(crate) in_flight: u64,

@@ -4,8 +4,8 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use control::operation::TOKEN_SECONDS;
 use flows::operator::{Batch, PlannedAct};
+use protocol::operation::TOKEN_SECONDS;
 use tokio::time::Instant;
 use uuid::Uuid;
 

@@ -85,7 +85,7 @@ impl Store {
             .connect(url)
             .await
             .context("cannot connect to the observer's database")?;
-        let mut migrator = sqlx::migrate!("../../migrations/observer");
+        let mut migrator = sqlx::migrate!("./migrations");
         // An older build keeps starting during a roll-out, and after a roll-back.
         migrator.set_ignore_missing(true);
         migrator.run(&pool).await.context("cannot migrate the observer's database")?;

@@ -9,13 +9,13 @@ mod reader;
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
-use control::dead::{LIMIT_MAX, ListRequest};
-use control::errors::describe;
-use control::heartbeat::Handler;
 use envelope::Timestamp;
 use flows::Timeline;
 use futures_util::StreamExt;
 use futures_util::future::join_all;
+use protocol::dead::{LIMIT_MAX, ListRequest};
+use protocol::errors::describe;
+use protocol::heartbeat::Handler;
 use tokio::task::JoinSet;
 
 use crate::clock;

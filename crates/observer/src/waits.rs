@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, HashSet};
 use std::time::Duration;
 
 use async_nats::jetstream::stream::LastRawMessageErrorKind;
-use control::explain::ExplainRequest;
 use flows::{FlowState, Heartbeat, LastDeliveries, Silence, Stalls, Survey, Timeline, Waits};
+use protocol::explain::ExplainRequest;
 use tokio::time::{Instant, sleep, timeout_at};
 use uuid::Uuid;
 

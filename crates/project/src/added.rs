@@ -29,6 +29,7 @@ impl Project {
             }
             self.services.extend(other.services.iter().cloned());
             requests.extend(other.demo.requests.iter().cloned());
+            self.demo.seeds.extend(other.demo.seeds.iter().cloned());
             self.added.push(other);
         }
         self.services.sort_by(|a, b| a.name.cmp(&b.name));
@@ -36,10 +37,7 @@ impl Project {
         requests.append(&mut self.demo.requests);
         // A step with an event stands in for its publisher, which may now run itself.
         requests.retain(|request| request.event.is_none() || self.service(request.service()).is_err());
-        match self.added.iter().find(|other| other.demo.is_shop()) {
-            Some(shop) if requests.is_empty() => self.demo = shop.demo.clone(),
-            _ => self.demo.requests = requests,
-        }
+        self.demo.requests = requests;
         Ok(self)
     }
 

@@ -3,13 +3,13 @@
 //! The files follow `events/README.md`, so contracts from another repository or language are read the same way.
 
 use std::collections::BTreeSet;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use cli_base::json::{json_files, read_json};
 use cli_base::outcome::Failure;
-use contracts::Roles;
-use contracts::catalogue::{EventEntry, ServiceEntry};
-use contracts::flow::Flow;
+use sagamesh_contracts::Roles;
+use sagamesh_contracts::catalogue::{EventEntry, ServiceEntry};
+use sagamesh_contracts::flow::Flow;
 
 /// The file with the flows, beside the folder `catalogue`.
 pub const FLOWS: &str = "flows.json";
@@ -32,6 +32,20 @@ impl Catalogue {
         services
             .flat_map(|entry| entry.actions.iter().map(|action| format!("{}/{}", entry.service, action.name)))
             .collect()
+    }
+
+    /// Reads and merges these folders.
+    ///
+    /// # Errors
+    /// A usage error when a folder or a file in it cannot be used.
+    pub fn load(folders: &[PathBuf]) -> anyhow::Result<Self> {
+        let mut all = Self::default();
+        for folder in folders {
+            let one = Self::read(folder)?;
+            all.services.extend(one.services);
+            all.flows.extend(one.flows);
+        }
+        Ok(all)
     }
 
     /// Reads a folder that holds the services' files, either directly or in its subfolder `catalogue`.

@@ -7,7 +7,7 @@ use toml_edit::{Document, Item};
 use crate::demo_body::items;
 
 const REQUIRED_FOR_A_REQUEST: [&str; 2] = ["service", "path"];
-const ONLY_FOR_A_REQUEST: [&str; 4] = ["service", "path", "method", "headers"];
+const ONLY_FOR_A_REQUEST: [&str; 5] = ["service", "path", "method", "headers", "seed"];
 
 pub(crate) fn check(text: &str) -> Result<(), (Range<usize>, String)> {
     let document = Document::parse(text).map_err(|error| (error.span().unwrap_or_default(), error.to_string()))?;

@@ -4,7 +4,7 @@ use std::fs::{self, File};
 use std::io::Read;
 use std::path::{Path, PathBuf};
 
-use replay::builds::DIGEST_LENGTH;
+use capture::builds::DIGEST_LENGTH;
 use sha2::{Digest, Sha256};
 use walkdir::{DirEntry, WalkDir};
 

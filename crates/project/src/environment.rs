@@ -5,7 +5,7 @@ use std::ffi::OsString;
 use std::path::Path;
 
 use anyhow::Context;
-use replay::protocol::{REAL_CALLS_VARIABLE, SANDBOX_VARIABLE};
+use capture::protocol::{REAL_CALLS_VARIABLE, SANDBOX_VARIABLE};
 
 use crate::Service;
 use crate::connections::Pools;
@@ -23,7 +23,7 @@ pub(crate) const SET_FOR_EACH_SERVICE: [&str; 9] = [
     "MESH_PROGRAM_URL",
 ];
 /// `meshctl`'s own variables, which services do not recognize.
-const OF_MESHCTL: [&str; 2] = ["MESH_STATE_DIR", "MESH_ORDERS_URL"];
+const OF_MESHCTL: [&str; 1] = ["MESH_STATE_DIR"];
 /// The placeholder for the run's data folder.
 const DATA: &str = "{data}";
 /// The only variables besides `PATH` that a sandbox inherits. Programs need them to find their own files.

@@ -60,17 +60,12 @@ struct ServiceTable {
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct Demo {
-    built_in: Option<BuiltIn>,
     /// The requests, which are sent in order.
     #[serde(default)]
     pub requests: Vec<DemoRequest>,
-}
-
-/// A demo that needs more than a list of requests, and so is built into `meshctl`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
-#[serde(rename_all = "snake_case")]
-enum BuiltIn {
-    Shop,
+    /// The requests with `seed`, which fill a new mesh before anything else is sent.
+    #[serde(skip)]
+    pub seeds: Vec<DemoRequest>,
 }
 
 /// One step of `meshctl demo`: a request, or another team's event.
@@ -82,6 +77,8 @@ pub struct DemoRequest {
     pub title: String,
     service: Option<Spanned<String>>,
     pub(crate) event: Option<Spanned<String>>,
+    #[serde(default)]
+    seed: bool,
     /// The HTTP method; `POST` by default.
     pub method: Option<String>,
     /// The URL path, starting with `/`.
@@ -99,19 +96,12 @@ pub struct DemoRequest {
     pub exact_body: Option<Json>,
 }
 
-impl Demo {
-    /// Whether this is the shop's demo: four orders, and seed data for `dev`.
-    pub fn is_shop(&self) -> bool {
-        crate::shop::IS_BUILT_IN && self.built_in == Some(BuiltIn::Shop)
-    }
-}
-
 impl DemoRequest {
     /// The service that receives the request, or whose event is published.
     pub fn service(&self) -> &str {
         match &self.service {
             Some(service) => service.get_ref(),
-            None => contracts::Roles::owner(self.event().unwrap_or_default()),
+            None => sagamesh_contracts::Roles::owner(self.event().unwrap_or_default()),
         }
     }
 
@@ -137,7 +127,7 @@ fn with_exact_bodies(mut file: File, text: &str) -> Result<File, Located> {
 }
 
 fn project(file: File, root: &Path) -> Result<Project, Located> {
-    let File { project, services, demo } = file;
+    let File { project, services, mut demo } = file;
     let name = project.name.get_ref();
     if name.is_empty() || !name.chars().all(|letter| letter.is_ascii_alphanumeric() || "-_".contains(letter)) {
         return Err((project.name.span(), format!("{name:?} cannot name a project: use letters, digits, - and _")));
@@ -155,6 +145,7 @@ fn project(file: File, root: &Path) -> Result<Project, Located> {
             return Err((event.span(), format!("`event` is for another team's event: send {name} a request instead")));
         }
     }
+    demo.seeds = demo.requests.extract_if(.., |request| request.seed).collect();
     let mut checked: Vec<Service> = Vec::new();
     for (name, table) in services {
         let (span, new) = (name.span(), service(name, table, root)?);

@@ -7,7 +7,6 @@
 
 pub mod accounts;
 mod added;
-mod built_in;
 pub mod catalogue;
 pub mod connections;
 pub mod contracts;
@@ -21,19 +20,16 @@ pub mod language;
 pub mod nats;
 pub mod permissions;
 pub mod programs;
-#[cfg_attr(not(feature = "shop-files"), path = "no_shop.rs")]
-pub mod shop;
 pub mod source;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use ::contracts::Roles;
 use anyhow::Context;
 use cli_base::json::read_json;
 use cli_base::outcome::Failure;
-use cli_base::output::say;
 use envelope::EventType;
+use sagamesh_contracts::Roles;
 use serde_json::Value;
 
 use crate::contracts::folder::{ContractFolder, SchemaFile};
@@ -44,8 +40,8 @@ use nats::{Config, Declaration, Users, folder};
 /// The file that makes a folder a project.
 pub const FILE: &str = "mesh.toml";
 
-const DEFAULT_STREAM: &str = include_str!("../../../nats/stream.json");
-const DEFAULT_OPS_STREAM: &str = include_str!("../../../nats/streams/OPS.json");
+const DEFAULT_STREAM: &str = include_str!("../nats/stream.json");
+const DEFAULT_OPS_STREAM: &str = include_str!("../nats/streams/OPS.json");
 
 /// A project. Its paths are absolute.
 #[derive(Debug, Clone, PartialEq)]
@@ -127,23 +123,16 @@ impl Project {
         here.ancestors().find(|folder| folder.join(FILE).is_file()).map(Self::load).transpose()
     }
 
-    /// Like [`Project::find`], and falls back to the shop.
+    /// Like [`Project::find`], for a command that needs a project.
     ///
     /// # Errors
-    /// As [`Project::find`].
-    pub fn find_or_shop(chosen: Option<&Path>) -> anyhow::Result<Self> {
-        if let Some(project) = Self::find(chosen)? {
-            return Ok(project);
-        }
-        Self::shop().inspect(|_| say(format_args!("there is no {FILE} here or above: using the example shop")))
-    }
-
-    /// The example shop.
-    ///
-    /// # Errors
-    /// When its files cannot be read, or this program was built without the shop.
-    pub fn shop() -> anyhow::Result<Self> {
-        shop::project()
+    /// As [`Project::find`], and a usage error when there is none.
+    pub fn require(chosen: Option<&Path>) -> anyhow::Result<Self> {
+        Self::find(chosen)?.ok_or_else(|| {
+            Failure::usage(format!(
+                "there is no {FILE} here or above: name a project with --project, or make one with `meshctl init`"
+            ))
+        })
     }
 
     /// Reads the project in a folder.

@@ -8,8 +8,8 @@
 //! NATS does not check reply subjects, so the server itself can be made to publish where a user may not:
 //! an account for each service prevents that.
 
-use contracts::catalogue::ServiceEntry;
-use nats_rules::Api;
+use protocol::nats::Api;
+use sagamesh_contracts::catalogue::ServiceEntry;
 
 use crate::nats::{Permissions, Rule, User, Users};
 
@@ -17,7 +17,7 @@ use crate::nats::{Permissions, Rule, User, Users};
 pub const OPERATOR: &str = "operator";
 
 /// The user of `meshctl observer`. No service can have this name.
-pub const OBSERVER: &str = replay::erasure::OBSERVER;
+pub const OBSERVER: &str = capture::erasure::OBSERVER;
 
 /// Ends the name of each team's read-only user, and names the inbox that these share. No service can have this name.
 pub const READ_ONLY: &str = "read-only";
@@ -104,7 +104,7 @@ pub fn observer(stream: &str) -> User {
     let inbox = format!("{}.>", inbox_prefix(OBSERVER));
     let index = format!("mesh.ctl.{OBSERVER}.index");
     publish.extend([format!("{}.>", inbox_prefix(OPERATOR)), inbox.clone(), index.clone()]);
-    user(OBSERVER, publish, vec![inbox, "mesh.ops.*".to_owned(), replay::erasure::subject(OBSERVER), index])
+    user(OBSERVER, publish, vec![inbox, "mesh.ops.*".to_owned(), capture::erasure::subject(OBSERVER), index])
 }
 
 /// A service's uses of events, from which its permissions follow.

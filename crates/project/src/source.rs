@@ -10,7 +10,7 @@ use anyhow::Context;
 use cli_base::outcome::Failure;
 
 /// The path of the sources in the release archive, relative to the parent of `bin`.
-const IN_ARCHIVE: &str = "share/event-mesh/source";
+const IN_ARCHIVE: &str = "share/sagamesh/source";
 /// The file in which `cargo install` records its installations, in the parent of `bin`.
 const CARGO_RECORD: &str = ".crates2.json";
 
@@ -71,10 +71,10 @@ fn is_workspace(folder: &Path) -> bool {
         .all(|file| folder.join(file).is_file())
 }
 
-/// Cargo's record has a key such as `meshctl 0.1.0 (git+https://example.com/mesh?tag=v1#COMMIT)` for each package.
+/// Cargo's record has a key such as `sagamesh-meshctl 0.1.0 (git+https://example.com/mesh?tag=v1#COMMIT)` for each package.
 fn installed_by_cargo(prefix: &Path) -> Option<Source> {
     let record: serde_json::Value = serde_json::from_slice(&fs::read(prefix.join(CARGO_RECORD)).ok()?).ok()?;
-    let ours = concat!("meshctl ", env!("CARGO_PKG_VERSION"), " (");
+    let ours = concat!("sagamesh-meshctl ", env!("CARGO_PKG_VERSION"), " (");
     let origin = record["installs"].as_object()?.keys().find_map(|key| key.strip_prefix(ours)?.strip_suffix(')'))?;
     match origin.split_once('+')? {
         ("git", location) => {
@@ -105,7 +105,7 @@ mod tests {
     }
 
     fn record(prefix: &Path, origin: &str) {
-        let ours = format!("meshctl {} ({origin})", env!("CARGO_PKG_VERSION"));
+        let ours = format!("sagamesh-meshctl {} ({origin})", env!("CARGO_PKG_VERSION"));
         let installs = json!({ "installs": { "another 1.0.0 (git+https://example.com/other#ff)": {}, ours: {} } });
         fs::write(prefix.join(CARGO_RECORD), installs.to_string()).unwrap();
     }
@@ -135,7 +135,7 @@ mod tests {
     fn an_archive_that_was_unpacked_in_a_checkout_keeps_its_own_sources() {
         let root = tempfile::tempdir().unwrap();
         let checkout = workspace(root.path().to_owned());
-        let sources = workspace(checkout.join("target/dist/share/event-mesh/source"));
+        let sources = workspace(checkout.join("target/dist/share/sagamesh/source"));
         assert_eq!(find(&checkout.join("target/dist/bin/meshctl"), Some(&checkout)), Some(Source::Archive(sources)));
     }
 

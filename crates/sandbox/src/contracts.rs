@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
+use capture::{Capture, Flow, StoredEvent};
 use cli_base::outcome::Failure;
 use project::Project;
 use project::catalogue::Catalogue;
-use replay::{Capture, Flow, StoredEvent};
 use serde_json::Value;
 
 /// The event types of a project.
@@ -43,7 +43,7 @@ impl Contracts {
         let mut listed = BTreeSet::new();
         for entry in &catalogue.services {
             listed.extend(entry.events.iter().map(|event| event.event_type.to_string()));
-            listed.extend(entry.reactions.iter().flat_map(contracts::catalogue::Reaction::types));
+            listed.extend(entry.reactions.iter().flat_map(sagamesh_contracts::catalogue::Reaction::types));
         }
         Ok(Self { schemas, listed, publishers: catalogue.services.iter().map(|entry| entry.service.clone()).collect() })
     }

@@ -1,8 +1,8 @@
 //! Takes a service's events from its outbox, for tools that run a step more than once. The stream cannot be rewound, and would take
 //! the events of a second run for duplicates.
 
+use capture::StoredEvent;
 use envelope::{RawMessage, Timestamp, headers};
-use replay::StoredEvent;
 use time::OffsetDateTime;
 
 /// From now on, committed events go to the table `mesh.diverted`.

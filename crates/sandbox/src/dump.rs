@@ -15,7 +15,7 @@ use std::str::FromStr;
 use cli_base::outcome::Failure;
 use cli_base::output::{Escaped, say};
 use project::Project;
-use testkit::Postgres;
+use sagamesh_testkit::Postgres;
 
 use crate::load::Load;
 use restore::Archive;

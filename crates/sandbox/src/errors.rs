@@ -3,10 +3,10 @@
 use std::path::Path;
 use std::time::Duration;
 
+use capture::RunError;
 use cli_base::outcome::Failure;
 use cli_base::output::say;
 use cli_base::signals::Signals;
-use replay::RunError;
 use tokio_util::task::AbortOnDropHandle;
 
 /// How long a command has after a signal to end by itself.

@@ -2,16 +2,16 @@
 
 mod needs;
 
+use capture::{Flow, Services};
 use cli_base::clock;
-use contracts::Roles;
-use contracts::flow::Flow as Declaration;
 use flows::progress::Expected;
 use flows::sorted::Sorted;
 use flows::timeline::Ending;
 use flows::{Kinds, RecordedEvent, Timeline, display_name};
 use project::Project;
 use project::catalogue::Catalogue;
-use replay::{Flow, Services};
+use sagamesh_contracts::Roles;
+use sagamesh_contracts::flow::Flow as Declaration;
 use uuid::Uuid;
 
 use crate::teams::{Teams, events_of};

@@ -9,7 +9,7 @@ use std::str::FromStr;
 use anyhow::Context;
 use cli_base::outcome::Failure;
 use project::Project;
-use testkit::Postgres;
+use sagamesh_testkit::Postgres;
 use tokio::process::Command;
 
 /// The bytes of a file that its fingerprint covers, besides its length. A dump's header has the time at which it was taken.

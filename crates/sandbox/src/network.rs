@@ -16,7 +16,7 @@ use cli_base::confirm::confirm;
 use cli_base::outcome::Failure;
 use cli_base::output::say;
 use project::Service;
-use testkit::Program;
+use sagamesh_testkit::Program;
 use tokio::sync::OnceCell;
 
 use crate::errors::exit_on_signal;

@@ -5,9 +5,9 @@ use std::io::{self, BufWriter, Seek};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
+use capture::file::{Counts, write_end, write_flow, write_header};
+use capture::{Flow, Header};
 use cli_base::outcome::Failure;
-use replay::file::{Counts, write_end, write_flow, write_header};
-use replay::{Flow, Header};
 
 /// A capture file in progress. Flows go to an anonymous temporary file first, because the header lists gaps that are known only
 /// at the end.

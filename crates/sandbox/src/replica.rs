@@ -7,12 +7,12 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use anyhow::Context;
+use capture::builds::DIGEST_VARIABLE;
 use cli_base::output::say;
 use client::target::ServiceRecord;
 use project::programs::{CommandLine, DESCRIPTION_VARIABLE, Launch};
-use replay::builds::DIGEST_VARIABLE;
+use sagamesh_testkit::{ChildProcess, Program, wait};
 use sidecar::subscribers::{FILE_VARIABLE, PROGRAM_VARIABLE};
-use testkit::{ChildProcess, Program, wait};
 use tokio::sync::MutexGuard;
 use tokio::time::Instant;
 

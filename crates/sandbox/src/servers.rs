@@ -4,6 +4,9 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use anyhow::Context;
+use capture::Missing;
+use capture::builds::DIGEST_VARIABLE;
+use capture::protocol::SANDBOX_DATABASE_VARIABLE;
 use cli_base::output::say;
 use client::broker::Broker;
 use client::state_dir::{RunLock, StateDir};
@@ -13,12 +16,9 @@ use project::nats::Declaration;
 use project::permissions::OPERATOR;
 use project::programs::{self, Launch};
 use project::{Project, Service, digest};
-use replay::Missing;
-use replay::builds::DIGEST_VARIABLE;
-use replay::protocol::SANDBOX_DATABASE_VARIABLE;
+use sagamesh_testkit::{Nats, NatsOptions, NatsUser, Postgres, PostgresOptions};
 use serde::Serialize;
 use tempfile::TempDir;
-use testkit::{Nats, NatsOptions, NatsUser, Postgres, PostgresOptions};
 
 use crate::dump::{Dump, Template};
 use crate::load::Load;
@@ -119,7 +119,7 @@ impl Servers {
             launches,
             declaration,
             loads: loads.to_vec(),
-            directory: testkit::scratch::dir("replay")?,
+            directory: sagamesh_testkit::scratch::dir("replay")?,
             runs: 0,
             mark: cli_base::clock::draw_id().as_u128() as u32,
         };
@@ -154,7 +154,7 @@ impl Servers {
         // Do not report a lost connection: this process stops the server itself.
         let operator =
             Broker::connect_with(&Target::of_run(record(&nats, &[])?, "the sandbox"), OPERATOR, || ()).await?;
-        let applied = streams::apply(&operator, &self.declaration).await.context("cannot apply nats/")?;
+        let applied = deploy::apply(&operator, &self.declaration).await.context("cannot apply nats/")?;
         anyhow::ensure!(applied.applied, "the streams cannot become what nats/ declares:\n{applied}");
         let begun = try_join_all(self.launches.iter().map(|launch| self.begin(launch, &nats))).await?;
         let (replicas, companions): (Vec<_>, Vec<_>) = begun.into_iter().unzip();
@@ -195,7 +195,7 @@ impl Servers {
         postgres.execute("select pg_reload_conf()").await?;
         // The server has told all sessions by the time that it starts one with the new setting.
         let check = format!("select 1 / (current_setting('track_counts') = '{setting}')::integer");
-        Ok(testkit::wait::until("the new setting", RELOADED_WITHIN, || postgres.execute(&check)).await?)
+        Ok(sagamesh_testkit::wait::until("the new setting", RELOADED_WITHIN, || postgres.execute(&check)).await?)
     }
 
     /// The streams and consumers that each mesh gets.

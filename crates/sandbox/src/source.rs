@@ -3,9 +3,9 @@
 use std::fs::File;
 use std::path::{Path, PathBuf};
 
+use capture::file::{FileError, Parts};
+use capture::{Capture, Header};
 use cli_base::outcome::Failure;
-use replay::file::{FileError, Parts};
-use replay::{Capture, Header};
 
 /// The size up to which a file is kept in memory. A pipe, which cannot be read twice, has the size 0.
 const WHOLE_BYTES_MAX: u64 = 256 << 10;
@@ -50,7 +50,7 @@ impl Source {
 /// Reads a whole file into memory. A failure is a usage error that names the path.
 pub fn read_whole(path: &Path) -> anyhow::Result<Capture> {
     let file = File::open(path).map_err(|error| unusable(path, &FileError::Io(error)))?;
-    replay::file::read_from(envelope::text::reader(file)).map_err(|error| unusable(path, &error))
+    capture::file::read_from(envelope::text::reader(file)).map_err(|error| unusable(path, &error))
 }
 
 fn unusable(path: &Path, error: &FileError) -> anyhow::Error {

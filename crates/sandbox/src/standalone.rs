@@ -13,7 +13,7 @@ mod store;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use replay::{Flow, Header, Options, Pseudonyms, Sandbox, StandIns};
+use capture::{Flow, Header, Options, Pseudonyms, Sandbox, StandIns};
 
 use crate::servers::Servers;
 use crate::stepped::SteppedMesh;
@@ -145,14 +145,14 @@ fn replaced(flows: &[Flow], stand_ins: &StandIns, kept: &BTreeSet<String>) -> Re
 }
 
 /// Expects what the proof has given. A captured value that is not compared, such as a part of an error, may be a real one.
-fn as_replayed(mut flow: Flow, replayed: replay::Replayed, mut written: Written, mesh: &SteppedMesh) -> Flow {
+fn as_replayed(mut flow: Flow, replayed: capture::Replayed, mut written: Written, mesh: &SteppedMesh) -> Flow {
     let mut notes = flow.notes();
     for (service, expected) in flow.writes() {
         if let Some(writes) = written.get_mut(&service) {
             writes.tables.extend(expected.tables);
         }
     }
-    flow.set_notes(&replay::Notes::default());
+    flow.set_notes(&capture::Notes::default());
     let mut proven = replayed.into_expectation(&flow, mesh.services());
     notes.failures.clear();
     notes.reproduced.clear();

@@ -5,9 +5,9 @@
 //! foreign keys.
 
 use anyhow::Context;
+use capture::state;
+use capture::writes::{Columns, JSON_NULL};
 use envelope::json::Json;
-use replay::state;
-use replay::writes::{Columns, JSON_NULL};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use sqlx::{AssertSqlSafe, Connection, PgConnection};

@@ -8,16 +8,16 @@ use std::time::Duration;
 
 use anyhow::Context;
 use async_nats::jetstream;
+use capture::protocol::{Description, Reply, Request};
+use capture::state::Sections;
+use capture::{Sandbox, Services, StoredEvent};
 use client::STREAM;
 use client::broker::{Broker, service_error};
 use client::jetstream::ConsumerInfo;
 use client::message::event_at;
-use control::endpoint::Endpoint;
 use futures_util::future::try_join_all;
-use replay::protocol::{Description, Reply, Request};
-use replay::state::Sections;
-use replay::{Sandbox, Services, StoredEvent};
-use testkit::{Nats, wait};
+use protocol::endpoint::Endpoint;
+use sagamesh_testkit::{Nats, wait};
 use tokio::time::Instant;
 
 use crate::replica::Replica;
@@ -139,14 +139,15 @@ impl SteppedMesh {
     /// Waits until the programs that are not stepped have acknowledged every event in the stream.
     async fn at_rest(&self) -> anyhow::Result<()> {
         for (name, _) in self.services.iter().filter(|(_, description)| description.is_none()) {
-            let acknowledged = wait::until("its acknowledgements", mesh::patience::limit(AT_REST_WITHIN), || async {
-                match self.consumer(name).await.map_err(|error| format!("{error:#}"))? {
-                    Some(info) if info.backlog() > 0 => {
-                        Err(format!("{} waiting, {} not acknowledged", info.num_pending, info.num_ack_pending))
+            let acknowledged =
+                wait::until("its acknowledgements", sagamesh::patience::limit(AT_REST_WITHIN), || async {
+                    match self.consumer(name).await.map_err(|error| format!("{error:#}"))? {
+                        Some(info) if info.backlog() > 0 => {
+                            Err(format!("{} waiting, {} not acknowledged", info.num_pending, info.num_ack_pending))
+                        }
+                        _ => Ok(()),
                     }
-                    _ => Ok(()),
-                }
-            });
+                });
             let replica = self.replica(name)?;
             acknowledged.await.map_err(|late| anyhow::anyhow!("{name}: {late}:\n{}", replica.recent_log()))?;
         }

@@ -1,9 +1,9 @@
 //! Builds the events of linked flows for tests, from stories with one event a line.
 
-use contracts::Roles;
+use capture::StoredEvent;
 use envelope::{EventType, Metadata, RawMessage, Subject, headers, ids};
 use project::catalogue::Catalogue;
-use replay::StoredEvent;
+use sagamesh_contracts::Roles;
 use serde_json::json;
 use uuid::Uuid;
 

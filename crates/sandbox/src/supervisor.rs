@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use project::programs::CommandLine;
-use testkit::{ChildProcess, Program};
+use sagamesh_testkit::{ChildProcess, Program};
 
 /// The variable with a process's address.
 pub const LISTEN: &str = "MESH_LISTEN";

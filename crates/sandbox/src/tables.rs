@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use replay::writes::Columns;
+use capture::writes::Columns;
 use serde::Deserialize;
 use sqlx::types::Json;
 use sqlx::{Connection, PgConnection};

@@ -2,14 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use contracts::Roles;
-use contracts::catalogue::{Reaction, ServiceEntry};
+use capture::Flow;
 use envelope::Metadata;
 use flows::graph::Graph;
 use project::Project;
 use project::catalogue::Catalogue;
 use project::contracts::files::ContractFiles;
-use replay::Flow;
+use sagamesh_contracts::Roles;
+use sagamesh_contracts::catalogue::{Reaction, ServiceEntry};
 
 /// The source of the events that are made from a sample. It lies outside the mesh, because their real publisher, once it runs on
 /// the same data, would otherwise take them for commits that its database has lost.

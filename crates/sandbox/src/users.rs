@@ -1,7 +1,7 @@
 //! Derives the NATS users and the databases for a run's private servers.
 
 use project::nats::User;
-use testkit::{NatsUser, Postgres};
+use sagamesh_testkit::{NatsUser, Postgres};
 
 /// The roles of a service in PostgreSQL. Unless a dump shows two, both are the same.
 #[derive(Debug, Clone)]

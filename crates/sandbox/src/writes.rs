@@ -10,10 +10,10 @@ mod recorder;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use capture::protocol::{Reply, Request};
+use capture::writes::Writes;
+use capture::{Flow, Options, Replayed, RunError, Sandbox, Services, StoredEvent};
 use cli_base::clock;
-use replay::protocol::{Reply, Request};
-use replay::writes::Writes;
-use replay::{Flow, Options, Replayed, RunError, Sandbox, Services, StoredEvent};
 
 use crate::servers::Servers;
 pub use compare::{differences, learn_varying, not_compared};
@@ -22,7 +22,7 @@ use recorder::Recorder;
 /// The most rows of one service in one flow that a file can expect.
 pub const ROWS_MAX: usize = 1000;
 /// The most bytes of the writes of one flow. They share one line of the file.
-const BYTES_MAX: usize = replay::file::LINE_BYTES_MAX / 2;
+const BYTES_MAX: usize = capture::file::LINE_BYTES_MAX / 2;
 
 /// The rows that each service has written in one flow, by the service's name.
 pub type Written = BTreeMap<String, Writes>;
@@ -49,7 +49,7 @@ impl Recorders {
         Ok(Self(recorders))
     }
 
-    /// Replays a flow as [`replay::run`] does, and also returns its writes.
+    /// Replays a flow as [`capture::run`] does, and also returns its writes.
     pub async fn run<S: Sandbox<Error = anyhow::Error>>(
         &mut self,
         sandbox: &mut S,
@@ -62,7 +62,7 @@ impl Recorders {
             written.insert(service.clone(), Writes { at: clock::now(), rows: Vec::new(), tables: BTreeMap::new() });
         }
         let mut recording = Recording { sandbox, recorders: &mut self.0, written };
-        let replayed = replay::run(&mut recording, flow, options).await?;
+        let replayed = capture::run(&mut recording, flow, options).await?;
         Ok((replayed, recording.written))
     }
 }

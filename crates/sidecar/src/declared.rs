@@ -10,7 +10,7 @@ use anyhow::{anyhow, bail};
 use cli_base::json::read_json;
 use cli_base::output::say;
 use futures_util::future::BoxFuture;
-use mesh::remote::{BodySchema, Post, ProgramHealth, RemoteOffer, ReplyEvent, Transport};
+use sagamesh::remote::{BodySchema, Post, ProgramHealth, RemoteOffer, ReplyEvent, Transport};
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
@@ -75,13 +75,13 @@ pub(crate) struct Checked {
 }
 
 impl Transport for Checked {
-    fn post(&self, post: Post) -> BoxFuture<'_, Result<Vec<ReplyEvent>, mesh::Failure>> {
+    fn post(&self, post: Post) -> BoxFuture<'_, Result<Vec<ReplyEvent>, sagamesh::Failure>> {
         Box::pin(async move {
             let replied = self.transport.post(post).await?;
             let problem = |it: &ReplyEvent| self.schemas.problem(&it.event.event_type, &it.event.data);
             let problem = (1_usize..).zip(&replied).find_map(|(number, it)| Some((number, problem(it)?)));
             match problem {
-                Some((number, why)) => Err(mesh::Failure::Reject(anyhow!("event {number} of the reply: {why}"))),
+                Some((number, why)) => Err(sagamesh::Failure::Reject(anyhow!("event {number} of the reply: {why}"))),
                 None => Ok(replied),
             }
         })

@@ -21,7 +21,7 @@ use std::process::ExitCode;
 
 use clap::{Args, Parser};
 use cli_base::outcome::{Failure, Outcome, exit_code};
-use mesh::Service;
+use sagamesh::Service;
 
 /// The arguments of the sidecar. They go through clap only for the help and for usage errors, because they are a service's flags, not
 /// meshctl's: a service takes an empty `MESH_NATS_CA` as unset, for example, which meshctl refuses.

@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
-use mesh::Failure;
-use mesh::remote::{
+use reqwest::header::CONTENT_TYPE;
+use sagamesh::Failure;
+use sagamesh::remote::{
     Answer, Kind, Library, Mode, Post, Program, ProgramHealth, RemoteCron, RemoteOperation, RemoteSubscriber,
     RouteRequest,
 };
-use reqwest::header::CONTENT_TYPE;
 use serde_json::value::RawValue;
 
 use crate::declared::Schemas;

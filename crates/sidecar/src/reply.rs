@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use mesh::Failure;
-use mesh::remote::Thrown;
 use reqwest::StatusCode;
 use reqwest::header::{HeaderMap, RETRY_AFTER};
+use sagamesh::Failure;
+use sagamesh::remote::Thrown;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc2822;
 

@@ -4,9 +4,9 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use cli_base::outcome::Failure;
-use mesh::remote::{Kind, Library, Mode, ProgramHealth, RemoteOffer, RemoteSubscriber, Transport};
-use mesh::{Policy, Table};
 use reqwest::Url;
+use sagamesh::remote::{Kind, Library, Mode, ProgramHealth, RemoteOffer, RemoteSubscriber, Transport};
+use sagamesh::{Policy, Table};
 use serde_json::Value;
 
 use crate::declared::{self, Checked, Schemas};
@@ -57,7 +57,7 @@ pub(crate) fn read(service: &str, variable: impl Fn(&str) -> Option<String>) -> 
     let signer: Option<Signer> =
         variable(SECRET_VARIABLE).map(|secrets| secrets.parse()).transpose().map_err(invalid(SECRET_VARIABLE))?;
     // A replay's pseudonyms may violate a schema.
-    let is_replay = variable(replay::protocol::SANDBOX_VARIABLE).is_some();
+    let is_replay = variable(capture::protocol::SANDBOX_VARIABLE).is_some();
     let (schemas, events) = (!is_replay).then(|| declared::read(&declared, file.as_deref())).transpose()?.unzip();
     let hints = (declared.has_library && !is_replay).then(Hints::listen).flatten();
     let health_at = |url| health_of(url, signer.clone(), declared.has_library, hints.as_ref().and_then(Hints::port));
@@ -172,7 +172,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_program_that_only_publishes_is_asked_only_for_what_it_offers_and_only_if_it_has_an_address() {
-        let (url, sandbox) = ((PROGRAM_VARIABLE, "http://localhost"), (replay::protocol::SANDBOX_VARIABLE, "replay"));
+        let (url, sandbox) = ((PROGRAM_VARIABLE, "http://localhost"), (capture::protocol::SANDBOX_VARIABLE, "replay"));
         for (offer, more, is_asked) in [
             ("", &[url, sandbox][..], false),
             ("recorded = true", &[url][..], false),

@@ -11,12 +11,12 @@ use std::time::Duration;
 use cli_base::json::read_bytes;
 use cli_base::outcome::Failure;
 use cli_base::toml_file::{self, Located};
-use contracts::catalogue::Reaction;
-use contracts::{Flow, Roles};
 use envelope::EventType;
-use mesh::remote::{Mode, Options};
-use mesh::{Backoff, ContextKey, Fairness, Policy, Rate};
 use reqwest::Url;
+use sagamesh::remote::{Mode, Options};
+use sagamesh::{Backoff, ContextKey, Fairness, Policy, Rate};
+use sagamesh_contracts::catalogue::Reaction;
+use sagamesh_contracts::{Flow, Roles};
 use serde::Deserialize;
 use serde_json::Value;
 use toml::Spanned;
@@ -94,7 +94,7 @@ pub struct Subscriber {
     pub step: Option<Step>,
 }
 
-/// A table whose rows a capture holds. See [`mesh::Table`].
+/// A table whose rows a capture holds. See [`sagamesh::Table`].
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct CapturedTable {

@@ -18,7 +18,7 @@ fn printed(output: &Output) -> String {
 
 #[tokio::test]
 async fn the_command_of_the_chart_migrates_a_database() {
-    let database = testkit::database("empty", |_| async { Ok::<_, Infallible>(()) }).await.unwrap();
+    let database = sagamesh_testkit::database("empty", |_| async { Ok::<_, Infallible>(()) }).await.unwrap();
     let url = database.url();
     let output = sidecar("sidecar notes migrate").env("MESH_DATABASE_URL", url).output().await.unwrap();
     assert!(output.status.success(), "{}", printed(&output));

@@ -105,7 +105,7 @@ impl Guard {
 }
 
 fn scratch_in(base: &Path) -> io::Result<PathBuf> {
-    let scratch = tempfile::Builder::new().prefix("event-mesh-").tempdir_in(base)?.keep();
+    let scratch = tempfile::Builder::new().prefix("sagamesh-").tempdir_in(base)?.keep();
     // The account that runs PostgreSQL for root passes through here to its own directory.
     let mode = if account::is_root() { 0o711 } else { 0o700 };
     fs::set_permissions(&scratch, Permissions::from_mode(mode))?;

@@ -9,9 +9,9 @@
 //! | `TESTKIT_SERVERS=pinned` | take the pinned versions: pass over the `PATH` and the distribution's PostgreSQL |
 //! | `TESTKIT_POSTGRES_BIN` | the directory that holds `postgres` and `initdb`, taken as it is |
 //! | `TESTKIT_NATS_SERVER` | the nats-server program, taken as it is |
-//! | `TESTKIT_CACHE` | the cache; else `$XDG_CACHE_HOME/event-mesh`, else `$HOME/.cache/event-mesh` |
+//! | `TESTKIT_CACHE` | the cache; else `$XDG_CACHE_HOME/sagamesh`, else `$HOME/.cache/sagamesh` |
 //!
-//! For root the cache is `/var/cache/event-mesh` when the account that runs PostgreSQL could not enter the usual one.
+//! For root the cache is `/var/cache/sagamesh` when the account that runs PostgreSQL could not enter the usual one.
 //!
 //! | program | on the `PATH`, at least | conda-forge | Debian or Ubuntu | PyPI |
 //! |---|---|---|---|---|

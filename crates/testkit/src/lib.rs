@@ -20,12 +20,12 @@
 //!
 //! ```no_run
 //! use std::time::Duration;
-//! use testkit::{ChildProcess, Nats, NatsOptions, Program};
+//! use sagamesh_testkit::{ChildProcess, Nats, NatsOptions, Program};
 //!
-//! # async fn example() -> testkit::Result<()> {
+//! # async fn example() -> sagamesh_testkit::Result<()> {
 //! let nats = Nats::start(NatsOptions::new()).await?;
 //! nats.apply("nats").await?;
-//! let database = testkit::database("orders", |url| async move {
+//! let database = sagamesh_testkit::database("orders", |url| async move {
 //!     let pool = sqlx::PgPool::connect(&url).await?;
 //!     sqlx::raw_sql("create table orders (order_id uuid primary key)").execute(&pool).await?;
 //!     Ok::<_, sqlx::Error>(())
@@ -33,7 +33,7 @@
 //! .await?;
 //! let orders = Program::new("orders", "target/debug/orders").env("ORDERS_NATS", nats.url()).env("ORDERS_DB", database.url());
 //! let orders = ChildProcess::spawn(orders)?;
-//! testkit::wait::until("a line of output", Duration::from_secs(10), || async {
+//! sagamesh_testkit::wait::until("a line of output", Duration::from_secs(10), || async {
 //!     if orders.log_tail(1).is_empty() { Err("nothing") } else { Ok(()) }
 //! })
 //! .await?;

@@ -1,8 +1,8 @@
 //! Private nats-servers with JetStream, alone or three as a cluster.
 //!
 //! ```no_run
-//! # async fn example() -> testkit::Result<()> {
-//! use testkit::{Nats, NatsOptions, NatsUser};
+//! # async fn example() -> sagamesh_testkit::Result<()> {
+//! use sagamesh_testkit::{Nats, NatsOptions, NatsUser};
 //!
 //! let orders = NatsUser::new("orders")
 //!     .publish(["evt.orders.>"])

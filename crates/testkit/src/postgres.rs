@@ -1,8 +1,8 @@
 //! Private PostgreSQL servers.
 //!
 //! ```no_run
-//! # async fn example() -> testkit::Result<()> {
-//! use testkit::{Postgres, PostgresOptions};
+//! # async fn example() -> sagamesh_testkit::Result<()> {
+//! use sagamesh_testkit::{Postgres, PostgresOptions};
 //!
 //! let postgres = Postgres::start(PostgresOptions::new()).await?;
 //! postgres.create_role_database("orders", "orders").await?;

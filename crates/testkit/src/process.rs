@@ -1,9 +1,9 @@
 //! Child processes that end with the test, whatever ends the test.
 //!
 //! ```no_run
-//! # async fn example() -> testkit::Result<()> {
+//! # async fn example() -> sagamesh_testkit::Result<()> {
 //! use std::time::Duration;
-//! use testkit::{ChildProcess, Program};
+//! use sagamesh_testkit::{ChildProcess, Program};
 //!
 //! let service = ChildProcess::spawn(Program::new("orders", "target/debug/orders").env("MESH_LISTEN", "127.0.0.1:0"))?;
 //! service.stop(); // SIGSTOP

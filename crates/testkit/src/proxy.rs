@@ -1,9 +1,9 @@
 //! A TCP proxy that breaks the link between a client and a server on purpose.
 //!
 //! ```no_run
-//! # async fn example() -> testkit::Result<()> {
+//! # async fn example() -> sagamesh_testkit::Result<()> {
 //! use std::time::Duration;
-//! use testkit::{Direction, Nats, NatsOptions, Proxy};
+//! use sagamesh_testkit::{Direction, Nats, NatsOptions, Proxy};
 //!
 //! let nats = Nats::start(NatsOptions::new()).await?;
 //! let proxy = Proxy::start(nats.address()).await?;

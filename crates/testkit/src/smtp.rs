@@ -1,8 +1,8 @@
 //! A private SMTP server that records the mails it accepts.
 //!
 //! ```no_run
-//! # async fn example() -> testkit::Result<()> {
-//! let smtp = testkit::Smtp::start().await?;
+//! # async fn example() -> sagamesh_testkit::Result<()> {
+//! let smtp = sagamesh_testkit::Smtp::start().await?;
 //! // ... send something to smtp.url() ...
 //! assert_eq!(smtp.mails()?.len(), 1);
 //! smtp.answer_recipients(Some("550 no such mailbox"))?;

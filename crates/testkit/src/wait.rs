@@ -6,7 +6,7 @@
 //! # use std::time::Duration;
 //! # async fn confirmed() -> Result<i64, std::io::Error> { Ok(3) }
 //! # tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(async {
-//! let orders = testkit::wait::until("three confirmed orders", Duration::from_secs(10), || async {
+//! let orders = sagamesh_testkit::wait::until("three confirmed orders", Duration::from_secs(10), || async {
 //!     match confirmed().await {
 //!         Ok(count @ 3..) => Ok(count),
 //!         Ok(count) => Err(format!("{count} confirmed")),

@@ -1,6 +1,6 @@
 //! The bodies of major version 1, which are dual-published for consumers that have not upgraded.
 
-use contracts::Older;
+use sagamesh_contracts::Older;
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Map, Value};

@@ -12,7 +12,7 @@ use crate::samples;
 type Row = (&'static str, &'static [&'static str], &'static [Outcome]);
 
 /// The expected contracts, written independently of the code.
-const TABLE: [Row; 10] = [
+const TABLE: [Row; 11] = [
     (
         "orders.order_created.v1",
         &["order_id", "customer_id", "total", "lines"],
@@ -20,6 +20,7 @@ const TABLE: [Row; 10] = [
     ),
     ("orders.order_confirmed.v1", &["order_id"], &[Outcome::End]),
     ("orders.order_cancelled.v1", &["order_id", "reason"], &[Outcome::Undo, Outcome::End]),
+    ("orders.order_overdue.v1", &["order_id"], &[Outcome::Note]),
     (
         "payments.payment_processed.v1",
         &["order_id", "payment_id", "customer_id", "amount"],
@@ -91,6 +92,7 @@ fn the_key_is_the_declared_field() {
     for (declared, path, body) in samples::current() {
         let (key, subject) = match declared.event_type.name.as_str() {
             "order_created" => key_of::<events::OrderCreated>(&body),
+            "order_overdue" => key_of::<events::OrderOverdue>(&body),
             "order_confirmed" => key_of::<events::OrderConfirmed>(&body),
             "order_cancelled" => key_of::<events::OrderCancelled>(&body),
             "payment_processed" => key_of::<events::PaymentProcessed>(&body),

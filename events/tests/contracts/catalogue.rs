@@ -54,6 +54,7 @@ fn the_reactions_are_these() {
             "orders: confirm-order on inventory.inventory_reserved",
             "orders: cancel-declined-order on payments.payment_declined",
             "orders: cancel-refunded-order on payments.refund_issued",
+            "orders: cancel-overdue-order on orders.order_overdue",
             "payments: charge-customer on orders.order_created",
             "payments: refund-failed-order on inventory.inventory_failed",
             "payments: refund-cancelled-order on orders.order_cancelled",

@@ -3,7 +3,8 @@
 use envelope::{EventType, decode, encode};
 use events::{
     Contract, Currency, InventoryFailed, InventoryReleased, InventoryReserved, Money, OrderCancelled, OrderConfirmed,
-    OrderCreated, OrderLine, PaymentDeclined, PaymentProcessed, RefundIssued, Shortage, Sku, StockLine, declare,
+    OrderCreated, OrderLine, OrderOverdue, PaymentDeclined, PaymentProcessed, RefundIssued, Shortage, Sku, StockLine,
+    declare,
 };
 use proptest::{collection::vec, prelude::*, test_runner::TestCaseError};
 use serde_json::{Value, json};
@@ -105,6 +106,7 @@ proptest! {
         let [order_id, customer_id] = ids;
         publish_and_read(&OrderCreated { order_id, customer_id, total, lines })?;
         publish_and_read(&OrderConfirmed { order_id })?;
+        publish_and_read(&OrderOverdue { order_id })?;
         publish_and_read(&OrderCancelled { order_id, reason: reason.as_str().into() })?;
     }
 

@@ -1,7 +1,7 @@
 //! Awards points to the customer when an order is paid.
 
 use events::PaymentProcessed;
-use mesh::prelude::*;
+use sagamesh::prelude::*;
 
 /// The reaction to [`PaymentProcessed`].
 #[subscriber("award-points")]

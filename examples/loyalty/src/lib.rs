@@ -7,7 +7,7 @@
 //!
 //! The result is the same whichever of the two events arrives first.
 
-use mesh::Service;
+use sagamesh::Service;
 
 mod award_points;
 mod take_back_points;

@@ -1,7 +1,7 @@
 //! Revokes an order's points when its payment is refunded. If the refund arrives first, the points never count.
 
 use events::RefundIssued;
-use mesh::prelude::*;
+use sagamesh::prelude::*;
 
 /// The reaction to [`RefundIssued`].
 #[subscriber("take-back-points")]

@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use envelope::{Event, RawMessage};
 use events::{Currency, Money, PaymentProcessed, RefundIssued, RefundReason};
-use mesh::config::Config;
-use mesh::testing::{Declared, Running, TestBed, conformance, message};
-use mesh::{Subscriber, Verdict};
+use sagamesh::config::Config;
+use sagamesh::testing::{Declared, Running, TestBed, conformance, message};
+use sagamesh::{Subscriber, Verdict};
+use sagamesh_testkit::{Nats, NatsOptions, NatsUser, TestDatabase, wait};
 use serde_json::Value;
-use testkit::{Nats, NatsOptions, NatsUser, TestDatabase, wait};
 use uuid::Uuid;
 
 use crate::{AwardPoints, TakeBackPoints, service};
@@ -20,8 +20,8 @@ const ORDER: Uuid = Uuid::from_u128(0x0d);
 const CUSTOMER: Uuid = Uuid::from_u128(0xc0);
 
 async fn database() -> TestDatabase {
-    let prepare = |url: String| async move { mesh::testing::migrate(&service(), &url).await };
-    testkit::database("loyalty", prepare).await.unwrap()
+    let prepare = |url: String| async move { sagamesh::testing::migrate(&service(), &url).await };
+    sagamesh_testkit::database("loyalty", prepare).await.unwrap()
 }
 
 async fn bed() -> (TestDatabase, TestBed) {
@@ -92,7 +92,7 @@ fn user() -> NatsUser {
 /// Starts a NATS server with the shop's stream and this service's durable consumer.
 async fn nats() -> Nats {
     let nats = Nats::start(NatsOptions::new().users([user()])).await.unwrap();
-    let declared = testkit::scratch::dir("declared").unwrap();
+    let declared = sagamesh_testkit::scratch::dir("declared").unwrap();
     let copy = |from: &Path, to: &str| std::fs::copy(from, declared.path().join(to)).unwrap();
     std::fs::create_dir(declared.path().join("consumers")).unwrap();
     copy(Path::new("../../nats/stream.json"), "stream.json");

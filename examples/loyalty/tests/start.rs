@@ -5,8 +5,8 @@ use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;
 
+use sagamesh_testkit::{Nats, NatsOptions, NatsUser, TestDatabase};
 use serde_json::{Value, json};
-use testkit::{Nats, NatsOptions, NatsUser, TestDatabase};
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::Command;
 use tokio::time::timeout;
@@ -48,7 +48,7 @@ async fn wait_for_log(variables: &[(&str, String)], parts: &[&str]) {
 
 /// An empty database. If `migrated`, the service's own `migrate` subcommand has run on it.
 async fn database(migrated: bool) -> TestDatabase {
-    let database = testkit::database("empty", |_| async { Ok::<_, std::io::Error>(()) }).await.unwrap();
+    let database = sagamesh_testkit::database("empty", |_| async { Ok::<_, std::io::Error>(()) }).await.unwrap();
     if migrated {
         let url = [("MESH_DATABASE_URL", database.url().to_owned())];
         assert!(loyalty(&["migrate"], &url).status().await.unwrap().success());
@@ -74,7 +74,7 @@ fn user(missing: Option<&str>) -> NatsUser {
 /// Starts a NATS server with the shop's stream and this durable consumer, if any.
 async fn nats(user: NatsUser, durable: Option<&Value>) -> Nats {
     let nats = Nats::start(NatsOptions::new().users([user])).await.unwrap();
-    let declared = testkit::scratch::dir("declared").unwrap();
+    let declared = sagamesh_testkit::scratch::dir("declared").unwrap();
     std::fs::create_dir(declared.path().join("consumers")).unwrap();
     let write = |path: &str, value: &Value| std::fs::write(declared.path().join(path), value.to_string()).unwrap();
     write("stream.json", &read("../../nats/stream.json"));

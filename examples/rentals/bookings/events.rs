@@ -2,8 +2,8 @@
 
 mod requests;
 
-use mesh::prelude::*;
 use rentals::{BookingCancelled, BookingConfirmed, BookingExpired, BookingRequested, CardCharged, CardDeclined};
+use sagamesh::prelude::*;
 use uuid::Uuid;
 
 pub(crate) fn service() -> Service {

@@ -19,7 +19,7 @@ use uuid::Uuid;
 #[derive(Clone)]
 struct App {
     pool: PgPool,
-    events: mesh::Publisher, // +
+    events: sagamesh::Publisher, // +
 }
 
 #[tokio::main]
@@ -31,7 +31,7 @@ async fn main() -> anyhow::Result<()> {
     let pool = PgPool::connect(&std::env::var("MESH_DATABASE_URL").context("MESH_DATABASE_URL")?).await?;
     let listener = TcpListener::bind(std::env::var("MESH_LISTEN").context("MESH_LISTEN")?).await?;
 
-    let mesh = service.start(mesh::config::Config::from_env()?, &pool).await?; // +
+    let mesh = service.start(sagamesh::config::Config::from_env()?, &pool).await?; // +
     let events = mesh.publisher("api"); // +
     let router = Router::new()
         .route("/bookings", post(book))

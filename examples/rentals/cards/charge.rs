@@ -1,7 +1,7 @@
 //! Charges the card of a requested booking.
 
-use mesh::prelude::*;
 use rentals::{BookingRequested, CardCharged, CardDeclined, RefundRequested};
+use sagamesh::prelude::*;
 use sqlx::PgPool;
 use uuid::Uuid;
 

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use anyhow::Context;
-use mesh::{Backoff, Policy};
 use reqwest::{Client, Response, StatusCode};
+use sagamesh::{Backoff, Policy};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use uuid::Uuid;

@@ -7,7 +7,7 @@ mod refund;
 
 use std::process::ExitCode;
 
-use mesh::Service;
+use sagamesh::Service;
 
 use gateway::Gateway;
 

@@ -3,8 +3,8 @@
 use axum::extract::State;
 use axum::routing::get;
 use axum::{Json, Router};
-use mesh::Mesh;
-use mesh::http::{Path, Problem};
+use sagamesh::Mesh;
+use sagamesh::http::{Path, Problem};
 use uuid::Uuid;
 
 pub(crate) fn routes() -> Router<Mesh> {

@@ -1,7 +1,7 @@
 //! Refunds a booking that was both charged and cancelled.
 
-use mesh::prelude::*;
 use rentals::{BookingCancelled, CardRefunded, RefundRequested};
+use sagamesh::prelude::*;
 
 use crate::gateway::{Gateway, POLICY};
 

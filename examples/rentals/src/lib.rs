@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use contracts::{Event, Flow, Step};
+use sagamesh_contracts::{Event, Flow, Step};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;

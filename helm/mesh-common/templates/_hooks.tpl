@@ -4,7 +4,7 @@ are annotations of the pod, which the downward API mounts. A pod's annotations h
 */}}
 {{- define "mesh-common.fileAnnotations" -}}
 {{- range $number, $path := keys . | sortAlpha }}
-event-mesh/file-{{ $number }}: {{ get $ $path | toJson }}
+sagamesh/file-{{ $number }}: {{ get $ $path | toJson }}
 {{- end }}
 {{- end }}
 
@@ -15,7 +15,7 @@ event-mesh/file-{{ $number }}: {{ get $ $path | toJson }}
       {{- range $number, $path := keys . | sortAlpha }}
       - path: {{ $path }}
         fieldRef:
-          fieldPath: metadata.annotations['event-mesh/file-{{ $number }}']
+          fieldPath: metadata.annotations['sagamesh/file-{{ $number }}']
       {{- end }}
 {{- end }}
 

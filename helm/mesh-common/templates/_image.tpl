@@ -20,7 +20,7 @@ deploy an old build when the tag is forgotten.
 {{- define "mesh-common.tag" -}}
 {{- $image := .Values.image -}}
 {{- $tag := include "mesh-common.text" $image.tag -}}
-{{- if regexMatch "(^|/)event-mesh/|meshctl$" ($image.repository | default "") }}{{ $tag = $tag | default .Chart.AppVersion }}{{ end -}}
+{{- if regexMatch "(^|/)sagamesh/|meshctl$" ($image.repository | default "") }}{{ $tag = $tag | default .Chart.AppVersion }}{{ end -}}
 {{- $tag = $tag | default ($image.digest | default "" | trimPrefix "sha256:" | trunc 12) -}}
 {{- if and $image.repository (not $tag) -}}
 {{- fail (printf "%s: image.tag or image.digest is required, to say which build of %s to deploy" .Chart.Name $image.repository) -}}

@@ -5,10 +5,10 @@
 
 {{- define "service.meshctlImage" -}}
 {{- $values := .Values -}}
-{{- $image := merge (deepCopy $values.provisioning.image) (dict "repository" "event-mesh/meshctl") -}}
+{{- $image := merge (deepCopy $values.provisioning.image) (dict "repository" "sagamesh/meshctl") -}}
 {{- $_ := set $image "registry" ($image.registry | default ($values.global).imageRegistry | default $values.image.registry) -}}
 {{- /* `cargo xtask image` gives its images one tag. A team's image has a version of its own. */ -}}
-{{- if and (not $image.tag) (hasPrefix "event-mesh/" $values.image.repository) }}{{ $_ := set $image "tag" $values.image.tag }}{{ end -}}
+{{- if and (not $image.tag) (hasPrefix "sagamesh/" $values.image.repository) }}{{ $_ := set $image "tag" $values.image.tag }}{{ end -}}
 {{- $_ := set $image "tag" (include "mesh-common.text" $image.tag | default .Chart.AppVersion) -}}
 {{ include "mesh-common.image" (dict "Chart" .Chart "Values" (dict "image" $image)) }}
 {{- end }}

@@ -11,7 +11,7 @@ With `sidecar.of`, `image` is a program in another language. The chart's usual c
 
 {{- define "service.sidecarImage" -}}
 {{- $registry := (.Values.global).imageRegistry | default .Values.image.registry -}}
-{{- $default := dict "registry" $registry "repository" "event-mesh/sidecar" "tag" .Chart.AppVersion -}}
+{{- $default := dict "registry" $registry "repository" "sagamesh/sidecar" "tag" .Chart.AppVersion -}}
 {{ include "mesh-common.image" (dict "Chart" .Chart "Values" (dict "image" (merge (deepCopy .Values.sidecar.image) $default))) }}
 {{- end }}
 

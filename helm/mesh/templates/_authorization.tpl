@@ -7,21 +7,15 @@ the values. A user without a key cannot connect.
 {{- $known := list -}}
 {{- $users := list -}}
 {{- $admitted := list -}}
-{{- $all := .Values.authorization.users -}}
+{{- $all := concat (include "mesh.declaredUsers" . | fromJsonArray) .Values.authorization.users -}}
 {{- range .Values.authorization.users -}}
 {{- if not (get $keys .name) -}}
 {{- fail (printf "%s: authorization.users has %s, which has no key and would be locked out: add it to authorization.publicKeys, as `meshctl nats keys FOLDER` prints them" $.Chart.Name .name) -}}
 {{- end -}}
-{{- $known = append $known .name -}}
 {{- end -}}
-{{- /* Without the shop, its users' names are free for teams. */ -}}
-{{- range reverse (include "mesh.declared" (dict "root" . "name" "users.json") | fromJson).users -}}
-{{- if or $.Values.provisioning.shop (not (has .name $known)) }}{{ $all = prepend $all . }}{{ end -}}
-{{- end -}}
-{{- $known = list -}}
 {{- range $all -}}
 {{- if and (has .name $known) (get $keys .name) -}}
-{{- fail (printf "%s: the user %s is there twice: rename it in authorization.users, or set provisioning.shop=false if the other is the shop's" $.Chart.Name .name) -}}
+{{- fail (printf "%s: the user %s is there twice: rename it in authorization.users" $.Chart.Name .name) -}}
 {{- end -}}
 {{- $known = append $known .name -}}
 {{- $permissions := include "mesh.inDomain" (dict "root" $ "permissions" .permissions) | fromJson -}}

@@ -3,8 +3,20 @@ The text of a file of `nats/`: `dict "root" $ "name" "stream.json"`. Without the
 a Job that is given nothing makes nothing and succeeds.
 */}}
 {{- define "mesh.declared" -}}
-{{- $missing := printf "%s: files/nats/%s is missing. files/nats is a link to nats/ of the repository, which was lost on the way here: install from a checkout that has links, or from what `helm package` makes there" .root.Chart.Name .name -}}
+{{- $missing := printf "%s: files/nats/%s is missing. files/nats is a link to crates/project/nats of the repository, which was lost on the way here: install from a checkout that has links, or from what `helm package` makes there" .root.Chart.Name .name -}}
 {{- .root.Files.Get (printf "files/nats/%s" .name) | required $missing -}}
+{{- end }}
+
+{{/*
+A parent chart that installs a whole project overrides this, as the chart `shop` does. It is JSON with the project's files by path:
+`consumers/NAME.json`, `buckets/NAME.json`, the services' `users.json`, and the contracts as `bundle.json`.
+*/}}
+{{- define "mesh.project" }}{}{{ end }}
+
+{{/* The users of the parent chart's services, and then the operator, as a JSON array. */}}
+{{- define "mesh.declaredUsers" -}}
+{{- $services := dig "users.json" "users" list (include "mesh.project" . | fromJson) -}}
+{{- concat $services (.Files.Get "files/users.json" | fromJson).users | toJson -}}
 {{- end }}
 
 {{/*
@@ -19,26 +31,24 @@ Rendered as JSON: callers take it apart with `fromJson`.
 {{- $_ := set $provisioning "maxBytes" ($provisioning.maxBytes | default (div (mul (include "mesh.serverBytes" .) 8) 10)) -}}
 {{- end -}}
 {{- $files := dict "stream.json" (include "mesh.declared" (dict "root" . "name" "stream.json") | fromJson) -}}
-{{- range $path, $_ := .Files.Glob "files/nats/**.json" -}}
-{{- $name := trimPrefix "files/nats/" $path -}}
-{{- if or $provisioning.shop (not (regexMatch "^(consumers|buckets)/" $name)) -}}
-{{- $_ := set $files $name ($.Files.Get $path | fromJson) -}}
+{{- range $path, $_ := .Files.Glob "files/nats/streams/*.json" -}}
+{{- $_ := set $files (trimPrefix "files/nats/" $path) ($.Files.Get $path | fromJson) -}}
 {{- end -}}
-{{- end -}}
-{{- if and (not $provisioning.shop) (hasKey $files "users.json") -}}
-{{- $platform := list -}}
-{{- range (get $files "users.json").users }}{{ if has .name (list "operator" "mesh-observer") }}{{ $platform = append $platform . }}{{ end }}{{ end -}}
-{{- $_ := set $files "users.json" (dict "users" $platform) -}}
-{{- end -}}
+{{- range $name, $config := include "mesh.project" . | fromJson }}{{ $_ := set $files $name $config }}{{ end -}}
+{{- $_ := set $files "users.json" (dict "users" (include "mesh.declaredUsers" . | fromJsonArray)) -}}
+{{- $contracts := get $files "bundle.json" | default dict -}}
 {{- range $service := $provisioning.without -}}
-{{- if not ($.Files.Get (printf "files/nats/consumers/%s.json" $service)) -}}
-{{- fail (printf "%s: provisioning.without names %s, which is no service of the shop" $.Chart.Name $service) -}}
+{{- if not (hasKey $files (printf "consumers/%s.json" $service)) -}}
+{{- fail (printf "%s: provisioning.without names %s, which is no service of the parent chart" $.Chart.Name $service) -}}
 {{- end -}}
 {{- range $name, $_ := $files -}}
 {{- if regexMatch (printf "^(consumers/|buckets/.+_)%s\\.json$" $service) $name -}}
 {{- $files = omit $files $name -}}
 {{- end -}}
 {{- end -}}
+{{- /* The others' subscriptions need the entry of a service that publishes. */ -}}
+{{- $entry := printf "catalogue/%s.json" $service -}}
+{{- if not (get $contracts $entry | default "{}" | fromJson).facts }}{{ $_ := unset $contracts $entry }}{{ end -}}
 {{- end -}}
 {{- if $provisioning.maxBytes -}}
 {{- $_ := set (get $files "stream.json") "max_bytes" (int64 $provisioning.maxBytes) -}}
@@ -68,11 +78,11 @@ Rendered as JSON: callers take it apart with `fromJson`.
 {{- $_ := set $usual "durable_name" $name -}}
 {{- $_ := set $files (printf "consumers/%s.json" $name) $usual -}}
 {{- end -}}
-{{- /* The Job has no contracts to derive the shop's subscribers from, so their entries are written into its consumers. */ -}}
-{{- range $path, $_ := .Files.Glob "files/catalogue/*.json" -}}
-{{- $entry := $.Files.Get $path | fromJson -}}
-{{- $consumer := get $files (printf "consumers/%s.json" $entry.service) -}}
-{{- if and $provisioning.shop $consumer -}}
+{{- /* NACK reads no contracts, so the entries of the subscribers are written into their consumers. */ -}}
+{{- range $path, $text := $contracts -}}
+{{- $consumer := get $files (replace "catalogue/" "consumers/" $path) -}}
+{{- if and (hasPrefix "catalogue/" $path) $consumer -}}
+{{- $entry := fromJson $text -}}
 {{- $metadata := $consumer.metadata | default dict -}}
 {{- range $entry.reactions -}}
 {{- $declared := dict "event" .on "majors" (concat (.lifts | default list) .majors) -}}
@@ -123,6 +133,9 @@ Rendered as JSON: callers take it apart with `fromJson`.
 {{/* The container that reads the declaration: `dict "root" $ "verb" "apply"`, and more arguments as `flags`. */}}
 {{- define "mesh.meshctl" -}}
 {{- $args := concat (list "streams" .verb "--dir" "/etc/mesh/declaration") (.flags | default list) -}}
+{{- if hasKey (include "mesh.project" .root | fromJson) "bundle.json" -}}
+{{- $args = concat $args (list "--contracts" "/etc/mesh/declaration/bundle.json") -}}
+{{- end -}}
 {{ include "mesh.container" (dict "root" .root "name" "streams" "args" $args) }}
   terminationMessagePolicy: FallbackToLogsOnError
   env:

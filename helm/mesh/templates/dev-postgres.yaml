@@ -2,8 +2,7 @@
 {{- $of := dict "root" . "component" "dev-postgres" }}
 {{- $name := include "mesh-common.devName" (dict "root" . "what" "postgres") }}
 {{- $server := .Values.devStack.postgres }}
-{{- $databases := .Values.devStack.databases }}
-{{- if kindIs "invalid" $databases }}{{ $databases = ternary (list "orders" "payments" "inventory") list .Values.provisioning.shop }}{{ end }}
+{{- $databases := .Values.devStack.databases | default list }}
 {{- range .Values.devStack.services }}
 {{- $service := fromYaml . }}
 {{- if dig "database" "enabled" true $service }}{{ $databases = append $databases $service.nameOverride | uniq }}{{ end }}

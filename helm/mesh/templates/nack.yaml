@@ -4,7 +4,7 @@
 {{- end }}
 {{- $streamWords := include "mesh.nackStreamWords" . | fromYaml }}
 {{- $consumerWords := include "mesh.nackConsumerWords" . | fromYaml }}
-{{- $files := omit (include "mesh.declaration" . | fromJson) "users.json" }}
+{{- $files := omit (include "mesh.declaration" . | fromJson) "users.json" "bundle.json" }}
 {{- $_ := set $files "streams/DECLARATIONS.json" (include "mesh.declarationsStream" (dict "root" . "events" (get $files "stream.json")) | fromYaml) }}
 {{- range $path, $config := $files }}
 {{- $kind := ternary "Consumer" "Stream" (hasPrefix "consumers/" $path) }}

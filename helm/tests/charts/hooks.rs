@@ -125,7 +125,7 @@ fn a_tag_and_an_override_may_have_only_digits() {
     let manifest = service(&[DECLARED, numbers]).manifest;
     assert_eq!(manifest.the("Deployment", "shop").container("serve")["image"], "shop/orders:4812");
     let check = manifest.the("Job", "shop-check").container("streams");
-    assert_eq!(check["image"], "event-mesh/meshctl:20270102");
+    assert_eq!(check["image"], "sagamesh/meshctl:20270102");
     assert_eq!(Object::variable(check, "MESH_OVERRIDE")["value"], "123456789012");
     assert!(super::refusal(&["provisioning.override=true"]).contains("override"));
 }

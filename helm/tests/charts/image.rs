@@ -3,7 +3,7 @@
 use std::process::Command;
 
 use charts::{read, root};
-use testkit::install;
+use sagamesh_testkit::install;
 
 use super::RUNTIME;
 
@@ -33,7 +33,7 @@ fn the_image_has_one_program_and_a_numeric_user() {
 /// BuildKit applies `--chmod` to the folders that a `COPY` creates. Buildah does not, so the trial build would miss a wrong mode.
 #[test]
 fn every_user_can_enter_the_folders_that_a_dockerfile_creates() {
-    for file in ["Dockerfile", "crates/authoring/templates/project/Dockerfile.in"] {
+    for file in ["Dockerfile", "crates/scaffold/templates/project/Dockerfile.in"] {
         for line in read(file).unwrap().lines().filter(|line| !line.starts_with('#')) {
             for mode in line.split_whitespace().filter_map(|word| word.strip_prefix("--chmod=")) {
                 assert_eq!(u32::from_str_radix(mode, 8).unwrap() & 0o555, 0o555, "{file}: {line}");

@@ -79,7 +79,7 @@ fn unworkable_server_values_are_refused() {
 fn another_projects_platform_has_no_trace_of_the_shop() {
     let monitored = "dashboards.enabled=true,metrics.prometheusRule.enabled=true";
     let platform = Values::new().file("helm/examples/values-platform.yaml").set(monitored);
-    for values in [platform, Values::new().set("global.devStack.enabled=true,provisioning.shop=false")] {
+    for values in [platform, Values::new().set("global.devStack.enabled=true")] {
         let text = helm().template("mesh", &values.release("mesh")).unwrap().text;
         for word in ["shop", "orders", "payments", "inventory", "notifications"] {
             assert_eq!(text.lines().find(|line| line.contains(word)), None);
@@ -91,12 +91,13 @@ fn another_projects_platform_has_no_trace_of_the_shop() {
 fn a_teams_user_needs_a_key_and_a_name_of_its_own() {
     let user = "authorization.users[0].name=payments,authorization.users[0].permissions.publish.allow={own}";
     let key = |user: &str| format!("authorization.publicKeys.{user}={{{KEY}}}");
-    let rendering = mesh(&[user, &key("payments"), "provisioning.shop=false"]);
+    let rendering = mesh(&[user, &key("payments")]);
     let users = rendering.manifest.the("ConfigMap", "shop-mesh-users").at("/data/users.conf").as_str().unwrap();
     let expected = json!([{ "nkey": KEY, "permissions": { "publish": { "allow": ["own"] } } }]);
     assert_eq!(serde_json::from_str::<Value>(users).unwrap()["authorization"]["users"], expected);
     let url = "nats.url=nats://nats:4222,provisioning.mode=none";
-    assert!(refusal(&[url, user, &key("payments")]).contains("the user payments is there twice"));
+    let second_operator = user.replace("payments", "operator");
+    assert!(refusal(&[url, &second_operator, &key("operator")]).contains("the user operator is there twice"));
     assert!(refusal(&[url, user, &key("operator")]).contains("has payments, which has no key"));
 }
 

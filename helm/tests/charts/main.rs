@@ -29,7 +29,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock, Mutex, OnceLock};
 
 use charts::{Helm, Rendering, Values};
-use testkit::install::HelmMajor;
+use sagamesh_testkit::install::HelmMajor;
 use tokio::runtime::Runtime;
 
 /// The oldest supported Kubernetes version, one in between, and the newest with published schemas.
@@ -59,7 +59,7 @@ fn cases() -> Vec<(&'static str, &'static str, Values)> {
         ("service", "hook", example("values-service-hook.yaml").release("payments")),
         ("mesh", "least", Values::of_a_mesh()),
         ("mesh", "production", example("values-mesh-existing-nats.yaml").release("mesh")),
-        ("mesh", "nack", nack::values()),
+        ("shop", "nack", nack::values_of_the_shop()),
         ("mesh", "observer", observer::values(&observer::EVERYTHING)),
         ("shop", "trial", example("values-shop-trial.yaml")),
         ("shop", "production", example("values-shop-existing-nats.yaml")),
@@ -109,6 +109,20 @@ fn service(set: &[&str]) -> Rendering {
 fn mesh(set: &[&str]) -> Rendering {
     let values = Values::of_a_mesh().set("authorization.accounts=shared");
     render_once(helm(), "mesh", &set.iter().fold(values, |values, value| values.set(value)))
+}
+
+/// The values with which the chart `shop` renders only its mesh, for all four services.
+fn of_the_shops_mesh() -> Values {
+    Values::new()
+        .set("orders.enabled=false,payments.enabled=false,inventory.enabled=false,mesh.provisioning.without=null")
+        .set("mesh.nats.url=nats://nats:4222,mesh.provisioning.streamReplicas=1,mesh.provisioning.maxBytes=-1")
+        .set("mesh.authorization.accounts=shared")
+}
+
+/// Renders the chart `mesh` below the chart `shop`, which gives it a project. Each of `set` is one value of the chart `mesh`.
+fn shops_mesh(set: &[&str]) -> Rendering {
+    let values = set.iter().fold(of_the_shops_mesh(), |values, value| values.set(&format!("mesh.{value}")));
+    render_once(helm(), "shop", &values)
 }
 
 /// The error with which Helm refuses the chart `service` with these values. Panics if it renders.

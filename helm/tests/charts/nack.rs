@@ -3,7 +3,7 @@
 use charts::Values;
 use serde_json::{Value, json};
 
-use super::helm;
+use super::{helm, of_the_shops_mesh};
 
 /// The API group and version that supports every declared field.
 const API: &str = "jetstream.nats.io/v1beta2";
@@ -13,13 +13,18 @@ pub(crate) fn values() -> Values {
     Values::of_a_mesh().set("provisioning.mode=nack").api(API)
 }
 
+/// The same below the chart `shop`, which has buckets and consumers.
+pub(crate) fn values_of_the_shop() -> Values {
+    of_the_shops_mesh().set("mesh.provisioning.mode=nack").api(API)
+}
+
 fn spec(values: &Values, kind: &str, name: &str) -> Value {
     helm().template("mesh", values).unwrap().manifest.the(kind, &format!("shop-mesh-{name}")).at("/spec").clone()
 }
 
 #[test]
 fn streams_buckets_and_consumers_are_resources_and_there_is_no_job() {
-    let manifest = helm().template("mesh", &values()).unwrap().manifest;
+    let manifest = helm().template("shop", &values_of_the_shop()).unwrap().manifest;
     let names = |kind: &str| manifest.of(kind).iter().map(|object| object.name().to_owned()).collect::<Vec<_>>();
     let buckets = ["dead", "inbox", "recipients"].map(|what| format!("shop-mesh-kv-{what}-notifications"));
     let streams = ["evt", "declarations", "ops"].map(|stream| format!("shop-mesh-{stream}"));
@@ -65,7 +70,7 @@ fn a_resource_spells_out_every_declared_field() {
 /// Removing a release or a resource must not delete events or consumer positions.
 #[test]
 fn deleting_a_resource_keeps_its_stream_or_consumer() {
-    let manifest = helm().template("mesh", &values()).unwrap().manifest;
+    let manifest = helm().template("shop", &values_of_the_shop()).unwrap().manifest;
     for object in ["Stream", "Consumer"].into_iter().flat_map(|kind| manifest.of(kind)) {
         assert_eq!(object.at("/metadata/annotations/helm.sh~1resource-policy"), "keep", "{object:?}");
         assert_eq!(object.at("/spec/preventDelete"), true, "{object:?}");

@@ -67,7 +67,7 @@ fn every_variable_of_a_service_can_be_set() {
 #[test]
 fn every_argument_is_a_command_that_exists() {
     let of_services = read("crates/mesh/src/runtime/cli.rs").unwrap();
-    let of_meshctl = read("crates/streams/src/lib.rs").unwrap();
+    let of_meshctl = read("crates/deploy/src/lib.rs").unwrap();
     for (title, rendering) in rendered() {
         for workload in rendering.manifest.workloads().filter(|workload| !workload.name().contains("-dev-")) {
             for container in workload.containers().into_iter().filter(|container| container["name"] != "nats") {

@@ -24,7 +24,7 @@ fn mesh_notes_explain_what_services_wait_for() {
     assert!(notes("provisioning.mode=none").contains("Nothing was applied, and services wait until it is"));
     let shop = Values::new().file("helm/examples/values-shop-existing-nats.yaml").set("mesh.enabled=false");
     let shop = helm().notes("shop", &shop).unwrap();
-    assert!(shop.contains("until a release of the chart mesh has created the stream and consumers"), "{shop}");
+    assert!(shop.contains("Create them with `meshctl streams apply`"), "{shop}");
 }
 
 /// Each step uses only resources that an earlier step created.

@@ -40,7 +40,7 @@ fn a_teams_deployment_gets_the_sidecar_the_migrations_and_the_jobs() {
         assert_eq!(names(&deployment.pod()["initContainers"]), ["migrate", "migrate-program"]);
         let (app, sidecar) = (deployment.container("app"), deployment.container("mesh"));
         assert_eq!(deployment.container("migrate-program")["image"], app["image"]);
-        assert_eq!(sidecar["image"], concat!("registry.example.org/event-mesh/sidecar:", env!("CARGO_PKG_VERSION")));
+        assert_eq!(sidecar["image"], concat!("registry.example.org/sagamesh/sidecar:", env!("CARGO_PKG_VERSION")));
         assert_eq!(sidecar["command"], json!(["/app", "sidecar", "members"]));
         assert_eq!(names(&sidecar["ports"]), ["mesh"], "the team's Service looks for the port `http`");
         assert_eq!(sidecar["readinessProbe"]["httpGet"]["port"], "mesh");

@@ -44,7 +44,7 @@ fn every_dependency_is_in_the_repository() {
 /// A scratch copy of the charts and their symlink targets, which a test may change.
 fn copied() -> tempfile::TempDir {
     let copy = charts::scratch().unwrap();
-    let folders = ["helm", "nats", "events", "libraries/python/src"];
+    let folders = ["helm", "crates/project/nats", "libraries/python/src"];
     let copied =
         Command::new("cp").args(["-R", "--parents"]).args(folders).arg(copy.path()).current_dir(root()).status();
     assert!(copied.unwrap().success());
@@ -60,13 +60,13 @@ fn a_chart_that_has_lost_the_declaration_is_refused() {
         let values = Values::of_a_mesh().set(set);
         helm().template(&mesh.display().to_string(), &values).map(drop).unwrap_err()
     };
-    fs::remove_file(copy.path().join("nats/stream.json")).unwrap();
+    fs::remove_file(copy.path().join("crates/project/nats/stream.json")).unwrap();
     let stream = render_error("provisioning.maxAgeDays=30");
     assert!(stream.contains("mesh: files/nats/stream.json is missing"), "{stream}");
     // On a system without symlinks, git writes the link's target into a plain file.
     fs::remove_file(mesh.join("files/nats")).unwrap();
-    fs::write(mesh.join("files/nats"), "../../../nats").unwrap();
-    let link = render_error("provisioning.shop=false");
+    fs::write(mesh.join("files/nats"), "../../../crates/project/nats").unwrap();
+    let link = render_error("provisioning.maxAgeDays=30");
     assert!(link.contains("mesh: files/nats/stream.json is missing"), "{link}");
 }
 
@@ -108,7 +108,7 @@ fn charts_programs_and_images_have_one_version() {
         for workload in rendering.manifest.workloads() {
             for container in workload.containers().into_iter().filter(|container| container["name"] != "nats") {
                 let image = container["image"].as_str().unwrap();
-                let tag = if image.contains("event-mesh/") { version } else { "0.1.0" };
+                let tag = if image.contains("sagamesh/") { version } else { "0.1.0" };
                 assert!(image.ends_with(&format!(":{tag}")), "{title}: {image}");
             }
         }

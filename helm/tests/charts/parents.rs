@@ -58,6 +58,6 @@ fn an_aliased_mesh_uses_the_operators_secret_and_its_parents_values() {
         assert_eq!(pod["volumes"][1]["secret"]["secretName"], "operator-nats");
         assert_eq!(pod["securityContext"].get("runAsUser"), None);
         assert_eq!(pod["securityContext"]["fsGroup"], 0);
-        assert_eq!(pod["containers"][0]["image"], "event-mesh/meshctl:20270102");
+        assert_eq!(pod["containers"][0]["image"], "sagamesh/meshctl:20270102");
     }
 }

@@ -97,7 +97,7 @@ fn the_test_runs_the_image_of_the_service() {
             });
             let images: Vec<_> = of_the_chart.map(|workload| &workload.pod()["containers"][0]["image"]).collect();
             // When NACK manages the streams, the chart has no other workload.
-            let alone = title == "mesh, nack" && images.is_empty();
+            let alone = title == "shop, nack" && images.is_empty();
             assert!(
                 alone || images.contains(&&test.containers()[0]["image"]),
                 "{title}: {test:?} runs an image of its own"

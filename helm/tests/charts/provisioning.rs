@@ -5,11 +5,11 @@ use std::path::Path;
 use std::process::Command;
 
 use charts::{Rendering, Values, root};
+use sagamesh_testkit::{Postgres, PostgresOptions, install};
 use serde_json::{Value, json};
-use testkit::{Postgres, PostgresOptions, install};
 
 use super::api_server::{installed, upgrade};
-use super::{RUNTIME, helm, mesh};
+use super::{RUNTIME, helm, mesh, of_the_shops_mesh, shops_mesh};
 
 /// Sample public user keys, from the documentation of NATS and of its client.
 const KEYS: [&str; 2] = [
@@ -17,13 +17,14 @@ const KEYS: [&str; 2] = [
     "UBCXCMGAZQZN55X5TTTWMB5CZNZIKJHEDZJOJ3TV63NKPJ6FRXSR2ZO4",
 ];
 
-/// The files as the pod of the Job sees them, by path.
+/// The declarations as the pod of the Job sees them, by path.
 fn mounted(rendering: &Rendering) -> BTreeMap<String, Value> {
     let job = rendering.manifest.of("Job")[0];
     let volume = &job.pod()["volumes"][0]["configMap"];
     let data = rendering.manifest.the("ConfigMap", volume["name"].as_str().unwrap()).at("/data").clone();
     let items = volume["items"].as_array().unwrap().iter();
     items
+        .filter(|item| item["path"] != "bundle.json")
         .map(|item| {
             let text = data[item["key"].as_str().unwrap()].as_str().unwrap();
             (item["path"].as_str().unwrap().to_owned(), serde_json::from_str(text).unwrap())
@@ -61,16 +62,17 @@ fn declared() -> BTreeMap<String, Value> {
 
 #[test]
 fn the_job_applies_exactly_what_the_repository_declares() {
-    let rendering = mesh(&[]);
+    let rendering = shops_mesh(&[]);
     assert_eq!(mounted(&rendering), declared());
     let container = rendering.manifest.of("Job")[0].containers()[0];
-    assert_eq!(container["args"], json!(["streams", "apply", "--dir", "/etc/mesh/declaration", "--wait", "3580"]));
+    let args = "streams apply --dir /etc/mesh/declaration --wait 3580 --contracts /etc/mesh/declaration/bundle.json";
+    assert_eq!(container["args"], json!(Vec::from_iter(args.split(' '))));
     assert!(container["volumeMounts"].to_string().contains("\"mountPath\":\"/etc/mesh/declaration\""));
 }
 
 #[test]
 fn stream_replicas_apply_to_every_stream_and_bucket() {
-    let files = mounted(&mesh(&["provisioning.streamReplicas=3"]));
+    let files = mounted(&shops_mesh(&["provisioning.streamReplicas=3"]));
     for (path, config) in files {
         let stored = path == "stream.json" || path.starts_with("streams/") || path.starts_with("buckets/");
         let expected = if stored { json!(3) } else { declared()[&path]["num_replicas"].clone() };
@@ -102,10 +104,10 @@ fn unread_events_are_retained_every_hour_with_the_key_of_the_job() {
 #[test]
 fn inbox_retention_is_at_least_twice_the_age_of_the_stream() {
     const DAY: u64 = 86_400 * 1_000_000_000;
-    let inbox = |set: &[&str]| mounted(&mesh(set))["buckets/inbox_notifications.json"]["max_age"].clone();
+    let inbox = |set: &[&str]| mounted(&shops_mesh(set))["buckets/inbox_notifications.json"]["max_age"].clone();
     assert_eq!(inbox(&["provisioning.maxAgeDays=30"]), 60 * DAY);
     assert_eq!(inbox(&["provisioning.maxAgeDays=7"]), 30 * DAY, "as declared, which is longer");
-    let unlimited = mounted(&mesh(&["provisioning.maxAgeDays=0"]));
+    let unlimited = mounted(&shops_mesh(&["provisioning.maxAgeDays=0"]));
     for file in ["stream.json", "buckets/inbox_notifications.json"] {
         assert_eq!(unlimited[file]["max_age"], 0, "{file}");
     }
@@ -165,7 +167,7 @@ fn a_consumer_of_the_shop_can_begin_later() {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("values.yaml");
     std::fs::write(&file, values).unwrap();
-    let mut files = mounted(&helm().template("mesh", &Values::of_a_mesh().file(file.to_str().unwrap())).unwrap());
+    let mut files = mounted(&helm().template("shop", &of_the_shops_mesh().file(file.to_str().unwrap())).unwrap());
     let consumer = files.get_mut("consumers/notifications.json").unwrap();
     consumer["description"] = declared()["consumers/notifications.json"]["description"].clone();
     let mut expected = declared();
@@ -193,15 +195,17 @@ fn a_bucket_field_can_be_set_to_false() {
 }
 
 #[test]
-fn a_platform_without_the_shop_has_its_streams_alone() {
-    let files = mounted(&mesh(&["provisioning.shop=false"]));
-    let paths: Vec<&str> = files.keys().map(String::as_str).collect();
-    assert_eq!(paths, ["stream.json", "streams/OPS.json", "users.json"]);
+fn by_default_a_mesh_has_its_streams_alone() {
+    // A release of 0.5.0 keeps the second value.
+    for set in [&[] as &[_], &["provisioning.shop=false"]] {
+        let files = mounted(&mesh(set));
+        assert_eq!(Vec::from_iter(files.keys()), ["stream.json", "streams/OPS.json", "users.json"]);
+    }
 }
 
 #[test]
 fn declarations_of_an_excluded_service_are_left_out() {
-    let files = mounted(&mesh(&["provisioning.without={notifications}"]));
+    let files = mounted(&shops_mesh(&["provisioning.without={notifications}"]));
     let mut others = declared();
     others.retain(|path, _| !path.contains("notifications"));
     assert_eq!(files, others);
@@ -262,7 +266,7 @@ fn trial_servers_start_independently_and_restart_on_a_change() {
 #[test]
 fn only_users_with_a_key_are_rendered_with_declared_permissions() {
     let keys = format!("authorization.publicKeys.orders={{{},{}}}", KEYS[0], KEYS[1]);
-    let rendering = mesh(&[&keys, "authorization.namespace=nats"]);
+    let rendering = shops_mesh(&[&keys, "authorization.namespace=nats"]);
     let map = rendering.manifest.the("ConfigMap", "shop-mesh-users");
     assert_eq!(map.at("/metadata/namespace"), "nats");
     let users: Value = serde_json::from_str(map.at("/data/users.conf").as_str().unwrap()).unwrap();
@@ -292,7 +296,7 @@ fn a_teams_user_is_added_and_a_key_without_a_user_is_refused() {
 /// Each service owns its trial database, and cannot connect to another's.
 #[test]
 fn postgresql_accepts_the_trial_database_script() {
-    let rendering = mesh(&["global.devStack.enabled=true"]);
+    let rendering = mesh(&["global.devStack.enabled=true", "devStack.databases={orders,payments}"]);
     let script = rendering.manifest.the("ConfigMap", "shop-dev-postgres").at("/data/databases.sql").as_str().unwrap();
     RUNTIME.block_on(async {
         let postgres = Postgres::start(PostgresOptions::new().without_fsync()).await.unwrap();
@@ -327,7 +331,8 @@ fn nats_server_accepts_the_trial_configuration() {
 #[test]
 fn a_hosted_nats_gets_a_size_for_each_bucket_and_permissions_in_its_domain() {
     let key = format!("authorization.publicKeys.notifications={{{}}}", KEYS[0]);
-    let rendering = mesh(&[&key, "nats.url=nats://leaf:4222?domain=hub", "provisioning.bucketMaxBytes=1073741824"]);
+    let rendering =
+        shops_mesh(&[&key, "nats.url=nats://leaf:4222?domain=hub", "provisioning.bucketMaxBytes=1073741824"]);
     for (_, bucket) in mounted(&rendering).iter().filter(|(path, _)| path.starts_with("buckets/")) {
         assert_eq!(bucket["max_bytes"], 1_073_741_824);
     }

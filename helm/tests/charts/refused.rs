@@ -133,7 +133,7 @@ fn a_service_whose_consumer_is_left_out_is_refused() {
     // Allowed when another release creates the consumers.
     helm().template("shop", &orders.set("mesh.enabled=false")).unwrap();
     let unknown = Values::of_a_mesh().set("provisioning.without={mails}");
-    assert!(error("mesh", &unknown).contains("mails, which is no service of the shop"));
+    assert!(error("mesh", &unknown).contains("mails, which is no service of the parent chart"));
 }
 
 /// The template guards also apply with `--skip-schema-validation`.

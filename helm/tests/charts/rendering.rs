@@ -5,8 +5,8 @@ use std::fs::{self, File};
 use std::process::Command;
 
 use charts::Manifest;
+use sagamesh_testkit::install;
 use serde_json::{Value, json};
-use testkit::install;
 
 use super::{KUBERNETES, RUNTIME, cases, helm, helms, render_once, usual};
 
@@ -150,7 +150,7 @@ fn no_third_party_image_or_crd_is_rendered_by_default() {
             for container in workload.containers() {
                 let image = container["image"].as_str().unwrap();
                 // The last prefix stands for the user's own registry.
-                let ours = ["event-mesh/", "shop/", "registry.example.org/"].iter().any(|from| image.starts_with(from));
+                let ours = ["sagamesh/", "shop/", "registry.example.org/"].iter().any(|from| image.starts_with(from));
                 assert!(ours, "{title}: {workload:?} runs {image}");
             }
         }
@@ -170,7 +170,7 @@ fn values_for_the_official_nats_chart_are_durable_and_restricted() {
     assert!(values.pointer("/statefulSet/merge/spec/minReadySeconds").unwrap().as_u64() >= Some(10));
     assert!(values.pointer("/container/merge/readinessProbe/initialDelaySeconds").unwrap().as_u64() >= Some(30));
     // The mounted ConfigMap and file name must match those that the chart `mesh` renders.
-    let users = "authorization.publicKeys.orders={UDXU4RCSJNZOIQHZNWXHXORDPRTGNJAHAHFRGZNEEJCPQTT2M7NLCNF4}";
+    let users = "authorization.publicKeys.operator={UDXU4RCSJNZOIQHZNWXHXORDPRTGNJAHAHFRGZNEEJCPQTT2M7NLCNF4}";
     let mesh = charts::Values::of_a_mesh().set(users).set("authorization.accounts=separate").release("mesh");
     let mesh = helm().template("mesh", &mesh).unwrap();
     let volume = values.pointer("/podTemplate/patch/0/value").unwrap();

@@ -6,8 +6,8 @@ use std::path::Path;
 use std::sync::OnceLock;
 
 use charts::{Manifest, Object, Values, read, root};
+use sagamesh_testkit::install::{self, Tool};
 use serde_json::{Value, json};
-use testkit::install::{self, Tool};
 
 use super::{RUNTIME, helm, mesh, render_once, service};
 

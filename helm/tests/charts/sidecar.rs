@@ -28,7 +28,7 @@ fn program_and_sidecar_share_a_pod_and_only_the_sidecar_has_nats_credentials() {
     let rendering = members(&[]);
     let pod = rendering.manifest.of("Deployment")[0].pod();
     for list in [&pod["initContainers"], &pod["containers"]] {
-        assert_eq!([image(&list[0]), image(&list[1])], ["event-mesh/sidecar", "polyglot/members"]);
+        assert_eq!([image(&list[0]), image(&list[1])], ["sagamesh/sidecar", "polyglot/members"]);
         assert_eq!(list[0]["command"], json!(["/app", "sidecar", "members"]));
         assert_eq!(list[0]["securityContext"], list[1]["securityContext"]);
         assert!(!list[1].to_string().to_lowercase().contains("nats"), "{}", list[1]);
@@ -114,7 +114,7 @@ fn the_hook_migrates_the_schema_mesh_before_the_tables_of_the_program() {
 fn a_teams_image_has_its_own_tag_while_ours_follows_the_chart() {
     let rendering = members(&[]);
     let containers = &rendering.manifest.of("Deployment")[0].pod()["containers"];
-    assert_eq!(containers[0]["image"], concat!("event-mesh/sidecar:", env!("CARGO_PKG_VERSION")));
+    assert_eq!(containers[0]["image"], concat!("sagamesh/sidecar:", env!("CARGO_PKG_VERSION")));
     assert_eq!(containers[1]["image"], "polyglot/members:0.1.0");
 }
 
@@ -123,11 +123,11 @@ fn the_sidecars_image_is_chosen_apart_from_that_of_meshctl() {
     let digest = format!("sha256:{}", "a".repeat(64));
     let filled = |text: &str| text.replace("VERSION", env!("CARGO_PKG_VERSION")).replace("DIGEST", &digest);
     for (set, expected) in [
-        ("global.imageRegistry=all.test", "all.test/event-mesh/sidecar:VERSION"),
-        ("provisioning.image.registry=mirror.test,provisioning.image.tag=0.3.0", "event-mesh/sidecar:VERSION"),
-        ("sidecar.image.registry=mirror.test,sidecar.image.tag=0.3.0", "mirror.test/event-mesh/sidecar:0.3.0"),
+        ("global.imageRegistry=all.test", "all.test/sagamesh/sidecar:VERSION"),
+        ("provisioning.image.registry=mirror.test,provisioning.image.tag=0.3.0", "sagamesh/sidecar:VERSION"),
+        ("sidecar.image.registry=mirror.test,sidecar.image.tag=0.3.0", "mirror.test/sagamesh/sidecar:0.3.0"),
         ("provisioning.image.digest=DIGEST,sidecar.image.repository=tools/sidecar", "tools/sidecar:VERSION"),
-        ("provisioning.image.tag=0.3.0,sidecar.image.digest=DIGEST", "event-mesh/sidecar@DIGEST"),
+        ("provisioning.image.tag=0.3.0,sidecar.image.digest=DIGEST", "sagamesh/sidecar@DIGEST"),
     ] {
         let rendering = members(&[&filled(set)]);
         let pod = rendering.manifest.of("Deployment")[0].pod();

@@ -7,8 +7,8 @@ mod production;
 use std::fs;
 
 use charts::{read, read_install_pages, root};
+use sagamesh_testkit::install;
 use serde_json::Value;
-use testkit::install;
 
 /// A configurable value, as `values.yaml` documents it.
 #[derive(Debug, PartialEq)]
@@ -96,8 +96,9 @@ fn compare(values: &Value, schema: &Value, root: &Value, path: &str) {
         compare(value, known.unwrap(), root, &format!("{path}.{key}"));
     }
     let top = !path.contains('.');
-    for key in properties.keys().filter(|key| !(top && HELM_KEYS.contains(&key.as_str()))) {
-        assert!(values.contains_key(key), "{path}.{key} is in the schema only");
+    for (key, property) in properties.iter().filter(|(key, _)| !(top && HELM_KEYS.contains(&key.as_str()))) {
+        // A constant is nothing to choose, so `values.yaml` does not list it.
+        assert!(values.contains_key(key) || property.get("const").is_some(), "{path}.{key} is in the schema only");
     }
 }
 

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
-use testkit::install::{self, HelmMajor};
+use sagamesh_testkit::install::{self, HelmMajor};
 
 use crate::object::Manifest;
 use crate::paths::root;

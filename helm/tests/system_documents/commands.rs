@@ -7,8 +7,8 @@ use std::path::Path;
 use std::process::Command;
 
 use charts::{INSTALL_PAGES, commands, read, root};
+use sagamesh_testkit::install::{self, HelmMajor};
 use serde_json::json;
-use testkit::install::{self, HelmMajor};
 
 /// An address where no server listens.
 const NO_SERVER: &str = "http://127.0.0.1:1";
@@ -41,7 +41,7 @@ fn prepare(directory: &Path, helm: &Path) {
     fs::create_dir(directory.join("sites")).unwrap();
     fs::write(directory.join("sites/site-two.nk"), "SU\n").unwrap();
     let key = "UAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA";
-    let keys = json!({ "authorization": { "publicKeys": { "orders": [key] } } });
+    let keys = json!({ "authorization": { "publicKeys": { "operator": [key] } } });
     fs::write(directory.join("keys.json"), keys.to_string()).unwrap();
 }
 

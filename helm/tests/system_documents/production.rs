@@ -1,8 +1,8 @@
 //! Checks the docs about production against the rendered charts.
 
 use charts::{Helm, Manifest, Values, read};
+use sagamesh_testkit::install::HelmMajor;
 use serde_json::{Value, json};
-use testkit::install::HelmMajor;
 
 /// Renders the shop's production example.
 async fn shop() -> Manifest {

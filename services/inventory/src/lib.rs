@@ -7,7 +7,7 @@
 
 use std::process::ExitCode;
 
-use mesh::Service;
+use sagamesh::{Service, Table};
 
 #[doc(hidden)]
 pub mod domain;
@@ -24,11 +24,13 @@ pub mod subscribers;
 #[must_use]
 pub fn service() -> Service {
     Service::new("inventory", env!("CARGO_PKG_VERSION"), sqlx::migrate!())
-        .subscribe_batch(subscribers::NoteOrder)
+        .subscribe(subscribers::NoteOrder)
         .subscribe(subscribers::ReserveStock)
         .subscribe(subscribers::ReleaseStock)
         .routes(http::routes())
         .openapi(http::openapi())
+        .capture(Table::new("reservation").key("order_id", "order_id").as_found())
+        .capture(Table::new("stock").key("sku", "sku").as_found())
         .replay(replay::Levels)
 }
 

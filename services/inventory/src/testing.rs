@@ -4,8 +4,8 @@
 mod shared;
 
 use events::Sku;
-use mesh::testing::TestBed;
-use testkit::TestDatabase;
+use sagamesh::testing::TestBed;
+use sagamesh_testkit::TestDatabase;
 
 use crate::domain::Demand;
 use crate::service;
@@ -13,8 +13,8 @@ pub(crate) use shared::{Caller, impatient, violation};
 
 /// A database with the tables of this service.
 pub(crate) async fn database() -> TestDatabase {
-    let prepare = |url: String| async move { mesh::testing::migrate(&service(), &url).await };
-    testkit::database("inventory", prepare).await.unwrap()
+    let prepare = |url: String| async move { sagamesh::testing::migrate(&service(), &url).await };
+    sagamesh_testkit::database("inventory", prepare).await.unwrap()
 }
 
 /// The service on its own database, without a broker.

@@ -8,7 +8,7 @@
 use std::process::ExitCode;
 use std::sync::Arc;
 
-use mesh::{KvService, Service};
+use sagamesh::{KvService, Service};
 #[cfg(feature = "workspace")]
 use shared_features as _;
 

@@ -11,7 +11,7 @@ use anyhow::Context;
 use lettre::Address;
 use lettre::message::header::ContentType;
 use lettre::message::{Mailbox, Message};
-use mesh::Failure;
+use sagamesh::Failure;
 use uuid::Uuid;
 
 use crate::domain::{Notice, body, subject};

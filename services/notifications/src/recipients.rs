@@ -1,6 +1,6 @@
 //! Stores each order's customer and held-back mails, as one bucket entry per order.
 
-use mesh::{Failure, Found, Kv, Lifetime};
+use sagamesh::{Failure, Found, Kv, Lifetime};
 use uuid::Uuid;
 
 use crate::domain::Recipient;

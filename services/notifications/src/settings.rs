@@ -4,7 +4,7 @@ use std::fmt;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use mesh::config::{ConfigError, unknown_settings};
+use sagamesh::config::{ConfigError, unknown_settings};
 
 const PREFIX: &str = "NOTIFICATIONS_";
 const SMTP_URL: &str = "NOTIFICATIONS_SMTP_URL";

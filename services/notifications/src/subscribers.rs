@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use envelope::Event;
 use events::{OrderCancelled, OrderConfirmed, OrderCreated, RefundIssued};
-use mesh::prelude::*;
+use sagamesh::prelude::*;
 use uuid::Uuid;
 
 use crate::domain::{Decision, Heard, News, Notice, on};

@@ -7,7 +7,7 @@ mod view;
 
 use axum::Router;
 use axum::routing::get;
-use mesh::Mesh;
+use sagamesh::Mesh;
 use serde_json::Value;
 use utoipa::OpenApi;
 
@@ -35,7 +35,7 @@ pub fn openapi() -> Value {
         paths(place_order::route, cancel_order::route, read::list, read::one)
     )]
     struct Api;
-    mesh::http::openapi(Api::openapi(), None)
+    sagamesh::http::openapi(Api::openapi(), None)
 }
 
 #[cfg(test)]

@@ -8,8 +8,8 @@
 use std::process::ExitCode;
 use std::time::Duration;
 
-use mesh::Service;
-use mesh::http::Operation;
+use sagamesh::Service;
+use sagamesh::http::Operation;
 
 #[doc(hidden)]
 pub mod deadline;
@@ -27,10 +27,8 @@ pub mod subscribers;
 
 pub use settings::Settings;
 
-/// How often each replica polls for overdue flows, and so the most by which a deadline fires late.
-const DEADLINE_PERIOD: Duration = Duration::from_secs(1);
-/// How often a replica counts the flows that are past their deadline.
-const WATCH_PERIOD: Duration = Duration::from_secs(5);
+/// How often a replica runs [`deadline::OrderDeadline`].
+const DEADLINE_PERIOD: Duration = Duration::from_secs(5);
 
 /// Builds the service with its subscribers, timers and routes.
 #[must_use]
@@ -39,8 +37,8 @@ pub fn service(settings: Settings) -> Service {
         .subscribe(subscribers::ConfirmOrder)
         .subscribe(subscribers::CancelDeclinedOrder)
         .subscribe(subscribers::CancelRefundedOrder)
-        .every(DEADLINE_PERIOD, deadline::OrderDeadline::default())
-        .every(WATCH_PERIOD, deadline::WatchOverdueFlows)
+        .subscribe(subscribers::CancelOverdueOrder)
+        .every(DEADLINE_PERIOD, deadline::OrderDeadline)
         .routes(http::routes(settings))
         .operation::<http::PlaceOrder>()
         .operation::<http::CancelOrder>()

@@ -1,15 +1,15 @@
-//! Re-executes an order's requests and its deadline, in a replay or after a database rollback. No state is exported, because
+//! Re-executes an order's requests, in a replay or after a database rollback. No state is exported, because
 //! the handlers read only the order itself.
 
 use events::{OrderCreated, OrderLine};
-use mesh::http::{NoBody, Operation};
-use mesh::{Redo, Replay, StoredEvent, Timer, Tx};
+use sagamesh::http::{NoBody, Operation};
+use sagamesh::{Cause, Redo, Replay, StoredEvent, Timer, Tx};
 
 use crate::Settings;
-use crate::deadline::{self, OrderDeadline};
-use crate::domain::{Draft, DraftLine};
+use crate::deadline::OrderDeadline;
+use crate::domain::{Draft, DraftLine, Input};
 use crate::http::{CancelOrder, PlaceOrder};
-use crate::store::OverdueFlow;
+use crate::settlement::settle;
 
 pub(crate) struct Requests(pub(crate) Settings);
 
@@ -21,12 +21,13 @@ impl Replay for Requests {
         match (event.emitter(), event.decode::<OrderCreated>(), event.metadata().causation_id) {
             // An order with any other id was not placed by this operation, so production has no row for it either.
             (PlaceOrder::NAME, Some(created), None) if order_id == tx.derive_id("order") => {
-                PlaceOrder { flow_deadline: self.0.flow_deadline }.execute(tx, (), draft(&created)).await?.restore(tx);
+                PlaceOrder(self.0.flow_deadline).execute(tx, (), draft(&created)).await?.restore(tx);
             }
             (CancelOrder::NAME, _, None) => CancelOrder.execute(tx, order_id, NoBody {}).await?.restore(tx),
-            (OrderDeadline::NAME, _, Some(created_event_id)) => {
-                let ended = deadline::end(tx, &OverdueFlow { order_id, created_event_id }).await;
-                ended.map_err(|failure| anyhow::anyhow!("{failure}"))?;
+            // In 0.5.0 and earlier, the timer itself cancelled the order.
+            (OrderDeadline::NAME, _, Some(event_id)) => {
+                tx.continue_flow(Cause { event_id, correlation_id: order_id, hops: 0 });
+                settle(tx, order_id, Input::Deadline).await?;
             }
             _ => return Ok(Redo::Unknown),
         }

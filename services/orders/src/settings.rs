@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use mesh::config::{ConfigError, unknown_settings};
+use sagamesh::config::{ConfigError, unknown_settings};
 
 const PREFIX: &str = "ORDERS_";
 /// The variable that sets how long a flow may stay open.

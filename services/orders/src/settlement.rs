@@ -1,8 +1,8 @@
 //! The only code path that ends an order: lock it, decide, store the result and publish the event.
 
 use anyhow::anyhow;
-use events::{OrderCancelled, OrderConfirmed};
-use mesh::{Failure, Handled, Tx};
+use events::{OrderCancelled, OrderConfirmed, OrderOverdue};
+use sagamesh::{Failure, Handled, Tx};
 use uuid::Uuid;
 
 use crate::domain::{Decision, Input, Kept, Order, Status, on};
@@ -32,11 +32,13 @@ pub(crate) async fn settle(tx: &mut Tx, order_id: Uuid, input: Input) -> anyhow:
     match (order, decision) {
         (Some(order), Decision::Confirm) => {
             store::settle_at(&mut *tx, order, Status::Confirmed, time).await?;
+            tx.cancel_scheduled::<OrderOverdue>(&order_id.to_string()).await?;
             tx.publish(&OrderConfirmed { order_id })?;
             Ok(Settlement::Confirmed)
         }
         (Some(order), Decision::Cancel(reason)) => {
             let order = store::settle_at(&mut *tx, order, Status::Cancelled(reason.clone()), time).await?;
+            tx.cancel_scheduled::<OrderOverdue>(&order_id.to_string()).await?;
             tx.publish(&OrderCancelled { order_id, reason })?;
             Ok(Settlement::Cancelled(order))
         }

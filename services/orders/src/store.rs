@@ -14,8 +14,8 @@ use uuid::Uuid;
 use crate::domain::{Order, Placement, Status};
 use row::{OrderRow, select_orders};
 
-pub(crate) use flow::is_backlogged;
-pub use flow::{OverdueFlow, close_flow, count_overdue, lock_overdue};
+pub use flow::count_overdue;
+pub(crate) use flow::{is_backlogged, take_unscheduled};
 pub use list::{Filter, list};
 
 /// Inserts a pending order and opens its flow, with a deadline `within` from now by the database's clock. `created_event_id` is
@@ -50,8 +50,8 @@ pub(crate) async fn insert_at(
             values ($1, $2, $3, $4, $5, coalesce($8, now()), coalesce($8, now()))
             returning order_id, version, created_at, updated_at
         ), opened as (
-            insert into flow_state (order_id, created_event_id, deadline_at)
-            select order_id, $6, created_at + make_interval(secs => $7) from placed
+            insert into flow_state (order_id, created_event_id, deadline_at, is_scheduled)
+            select order_id, $6, created_at + make_interval(secs => $7), true from placed
         )
         select version, created_at, updated_at from placed
         "#,

@@ -4,8 +4,8 @@
 #[expect(dead_code, reason = "the other services use the rest")]
 mod shared;
 
-use mesh::testing::TestBed;
-use testkit::TestDatabase;
+use sagamesh::testing::TestBed;
+use sagamesh_testkit::TestDatabase;
 use uuid::Uuid;
 
 use crate::domain::{Draft, DraftLine, Placement};
@@ -14,8 +14,8 @@ pub(crate) use shared::Caller;
 
 /// A database with the tables of this service.
 pub(crate) async fn database() -> TestDatabase {
-    let prepare = |url: String| async move { mesh::testing::migrate(&service(Settings::default()), &url).await };
-    testkit::database("orders", prepare).await.unwrap()
+    let prepare = |url: String| async move { sagamesh::testing::migrate(&service(Settings::default()), &url).await };
+    sagamesh_testkit::database("orders", prepare).await.unwrap()
 }
 
 /// The service on its own database, without a broker.

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use events::catalogue;
-use mesh::Timer;
-use mesh::http::Operation;
+use sagamesh::Timer;
+use sagamesh::http::Operation;
 
 use crate::deadline;
 use crate::http::{CancelOrder, PlaceOrder};

@@ -7,8 +7,8 @@ mod view;
 
 use axum::Router;
 use axum::routing::get;
-use mesh::Mesh;
-use mesh::http::BearerToken;
+use sagamesh::Mesh;
+use sagamesh::http::BearerToken;
 use serde_json::Value;
 use utoipa::OpenApi;
 
@@ -45,7 +45,7 @@ pub fn openapi() -> Value {
         paths(open_account::route, deposit::route, read::account, read::entries)
     )]
     struct Api;
-    mesh::http::openapi(Api::openapi(), Some(&token()))
+    sagamesh::http::openapi(Api::openapi(), Some(&token()))
 }
 
 #[cfg(test)]

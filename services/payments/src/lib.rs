@@ -7,7 +7,7 @@
 
 use std::process::ExitCode;
 
-use mesh::Service;
+use sagamesh::Service;
 
 #[doc(hidden)]
 pub mod domain;

@@ -2,7 +2,7 @@
 
 use anyhow::ensure;
 use events::{DeclineReason, Money, OrderCreated, PaymentDeclined, PaymentProcessed};
-use mesh::{Replay, StoredEvent};
+use sagamesh::{Replay, StoredEvent};
 use serde::{Deserialize, Serialize};
 use sqlx::PgConnection;
 use uuid::Uuid;

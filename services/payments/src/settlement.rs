@@ -3,7 +3,7 @@
 
 use anyhow::Context;
 use events::{DeclineReason, PaymentDeclined, PaymentProcessed, RefundIssued, RefundReason};
-use mesh::{Failure, Handled, Tx};
+use sagamesh::{Failure, Handled, Tx};
 use uuid::Uuid;
 
 use crate::domain::{Bill, Charge, Decision, Input, on};

@@ -4,16 +4,16 @@
 mod shared;
 
 use events::{Currency, Money};
-use mesh::testing::TestBed;
-use testkit::TestDatabase;
+use sagamesh::testing::TestBed;
+use sagamesh_testkit::TestDatabase;
 
 use crate::service;
 pub(crate) use shared::{Caller, impatient, violation};
 
 /// A database with the tables of this service.
 pub(crate) async fn database() -> TestDatabase {
-    let prepare = |url: String| async move { mesh::testing::migrate(&service(), &url).await };
-    testkit::database("payments", prepare).await.unwrap()
+    let prepare = |url: String| async move { sagamesh::testing::migrate(&service(), &url).await };
+    sagamesh_testkit::database("payments", prepare).await.unwrap()
 }
 
 /// The service on its own database, without a broker.

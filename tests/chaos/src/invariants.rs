@@ -6,8 +6,8 @@ use std::time::Duration;
 use acceptance::checker::{Check, Evidence, Report, Stored};
 use acceptance::shop::{Deliveries, End, Placed, Service, Shop};
 use anyhow::Result;
+use sagamesh_testkit::{NatsCluster, wait};
 use serde_json::Value;
-use testkit::{NatsCluster, wait};
 
 use crate::driver::{self, Commits, History};
 use crate::outcome::CheckStats;

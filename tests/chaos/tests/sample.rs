@@ -24,7 +24,7 @@ fn suite(out: &Path, arguments: &[&str]) -> Value {
 
 #[test]
 fn a_few_seeded_runs_keep_every_guarantee() {
-    let out = testkit::scratch::dir("chaos-sample").unwrap();
+    let out = sagamesh_testkit::scratch::dir("chaos-sample").unwrap();
     let report = suite(out.path(), &["random", "--seeds", SEEDS, "--application", "rust"]);
     assert_eq!((&report["runs"], &report["failed"]), (&2.into(), &0.into()));
     // These have a reason instead of a count.
@@ -40,7 +40,7 @@ fn a_few_seeded_runs_keep_every_guarantee() {
 /// This seed kills programs and a sidecar, pauses a program, and restarts PostgreSQL.
 #[test]
 fn the_shops_on_the_libraries_conserve_money_in_batches() {
-    let out = testkit::scratch::dir("chaos-libraries").unwrap();
+    let out = sagamesh_testkit::scratch::dir("chaos-libraries").unwrap();
     let report =
         suite(out.path(), &["random", "--seeds", "3..4", "--application", "python", "--application", "typescript"]);
     assert_eq!((&report["runs"], &report["failed"]), (&2.into(), &0.into()));
@@ -52,7 +52,7 @@ fn the_shops_on_the_libraries_conserve_money_in_batches() {
 /// The cluster must survive a killed leader, and a node with a damaged store.
 #[test]
 fn a_cluster_survives_one_killed_or_damaged_node() {
-    let out = testkit::scratch::dir("chaos-cluster").unwrap();
+    let out = sagamesh_testkit::scratch::dir("chaos-cluster").unwrap();
     let faults = ["leading node is killed", "loses the end of its store"];
     let only = faults.iter().flat_map(|fault| ["--only", fault]);
     let arguments = ["--profile", "full", "--jobs", "2", "sweep"].into_iter().chain(only).collect::<Vec<_>>();
@@ -68,7 +68,7 @@ fn a_cluster_survives_one_killed_or_damaged_node() {
 /// project's settings.
 #[test]
 fn everything_runs_a_sample_of_one_set() {
-    let out = testkit::scratch::dir("chaos-set").unwrap();
+    let out = sagamesh_testkit::scratch::dir("chaos-set").unwrap();
     let report = suite(
         out.path(),
         &["everything", "--only", "disks", "--sample", "1", "--seeds", "26..27", "--key-order=false"],

@@ -7,9 +7,9 @@ use std::path::{Path, PathBuf};
 
 use acceptance::shop::snapshot;
 use anyhow::{Context, Result};
+use sagamesh_testkit::{ChildProcess, Nats, NatsOptions, Postgres, PostgresOptions, Program, scratch, wait};
 use serde_json::{Value, json};
 use sqlx::PgPool;
-use testkit::{ChildProcess, Nats, NatsOptions, Postgres, PostgresOptions, Program, scratch, wait};
 use tokio::process::Command;
 
 use super::tools::{LIMIT, MESHCTL, client, ensure_includes, output, unpack};

@@ -6,9 +6,9 @@ use std::path::Path;
 use acceptance::shop::snapshot;
 use anyhow::{Context, Result, ensure};
 use async_nats::jetstream;
+use sagamesh_testkit::scratch;
 use serde_json::{Value, json};
 use sqlx::PgPool;
-use testkit::scratch;
 
 use super::projects::Example;
 use super::tools::{self, FLOWS, MESHCTL, OBSERVER_DUMP, client, output};

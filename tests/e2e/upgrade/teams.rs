@@ -5,7 +5,7 @@ use std::path::Path;
 
 use acceptance::shop::snapshot;
 use anyhow::{Result, ensure};
-use testkit::scratch;
+use sagamesh_testkit::scratch;
 use tokio::process::Command;
 
 use super::projects::meshctl_in;

@@ -11,9 +11,9 @@ use anyhow::{Context, Result, ensure};
 use async_nats::jetstream;
 use project::Project;
 use project::permissions::OPERATOR;
+use sagamesh_testkit::{ChildProcess, Nats, NatsOptions, Postgres, PostgresOptions, Program, scratch, wait};
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use testkit::{ChildProcess, Nats, NatsOptions, Postgres, PostgresOptions, Program, scratch, wait};
 use tokio::process::Command;
 use uuid::Uuid;
 

@@ -5,7 +5,7 @@ use std::fs;
 use std::os::unix::fs::symlink;
 
 use rig::{Project, checkout, library};
-use testkit::install;
+use sagamesh_testkit::install;
 
 use crate::suite::language::{Language, add_to_python_path, empty_project, node_tests_pass, succeeds};
 

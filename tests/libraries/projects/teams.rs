@@ -10,9 +10,9 @@ use project::nats::{Permissions, User};
 use project::permissions::user;
 use rig::travel::OPERATOR;
 use rig::{Dev, Project, checkout};
+use sagamesh_testkit::{Nats, NatsOptions};
 use sandbox::users::nats_users;
 use serde_json::Value;
-use testkit::{Nats, NatsOptions};
 
 use crate::MESHCTL;
 use crate::suite::language::{empty_project, succeeds};

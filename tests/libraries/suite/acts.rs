@@ -8,9 +8,9 @@ use super::orders;
 use super::probe::{Probe, Replica};
 
 /// Sends a request to a control endpoint. The error is the service's refusal.
-pub(crate) async fn ask(nats: &testkit::Nats, subject: &str, request: &Value) -> Result<Value, String> {
+pub(crate) async fn ask(nats: &sagamesh_testkit::Nats, subject: &str, request: &Value) -> Result<Value, String> {
     let client = nats.admin().await.unwrap();
-    let reply = testkit::wait::until(subject, PATIENCE, || {
+    let reply = sagamesh_testkit::wait::until(subject, PATIENCE, || {
         let request = async_nats::Request::new().payload(request.to_string().into()).timeout(Some(PATIENCE));
         client.send_request(subject.to_owned(), request)
     });

@@ -4,8 +4,8 @@ use std::cell::Cell;
 
 use futures_util::future::join_all;
 use rig::PATIENCE;
+use sagamesh_testkit::wait;
 use serde_json::json;
-use testkit::wait;
 
 use super::probe::{Probe, Replica};
 use super::{loans, orders};

@@ -4,10 +4,10 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use hmac::{Hmac, KeyInit, Mac};
 use rig::{PATIENCE, SECRET, execute};
+use sagamesh_testkit::wait;
 use serde_json::Value;
 use sha2::Sha256;
 use sqlx::{Postgres, Transaction};
-use testkit::wait;
 
 use super::probe::{Probe, Replica};
 use super::requests::{DONE_ONCE, work};

@@ -1,9 +1,9 @@
 //! The outages of a database that take no waiting, which every adapter has to pass.
 
 use rig::PATIENCE;
+use sagamesh_testkit::{Direction, wait};
 use serde_json::Value;
 use sqlx::{Connection, PgConnection, PgExecutor};
-use testkit::{Direction, wait};
 
 use super::Adapter;
 use super::deliveries::{PAUSED, Pause};

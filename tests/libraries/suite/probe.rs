@@ -7,10 +7,10 @@ use std::sync::Arc;
 use reqwest::header::HeaderMap;
 use rig::http::reserve_port;
 use rig::{PATIENCE, Project, until};
+use sagamesh_testkit::{ChildProcess, Nats, Postgres, Program, Proxy, wait};
 use serde_json::{Value, json};
 use sqlx::postgres::PgPoolOptions;
 use sqlx::{AssertSqlSafe, PgPool};
-use testkit::{ChildProcess, Nats, Postgres, Program, Proxy, wait};
 use tokio::net::{TcpSocket, TcpStream};
 
 use super::Adapter;

@@ -94,7 +94,7 @@ impl Reader {
     fn of_type<T: JsonSchema + DeserializeOwned>() -> Self {
         let settings = SchemaSettings::draft2020_12().with(|settings| settings.inline_subschemas = true);
         let mut schema = settings.into_generator().into_root_schema_for::<T>().to_value();
-        contracts::contract::never_null(&mut schema);
+        sagamesh_contracts::contract::never_null(&mut schema);
         Self { schema, serde: Some(|body| T::deserialize(body).is_ok()) }
     }
 }

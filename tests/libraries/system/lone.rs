@@ -5,8 +5,8 @@
 mod wire;
 
 use rig::PATIENCE;
+use sagamesh_testkit::{Pooler, wait};
 use serde_json::json;
-use testkit::{Pooler, wait};
 
 use crate::suite::probe::{Probe, Replica};
 use crate::suite::{Adapter, PG, PSYCOPG};

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use rig::{PATIENCE, execute};
+use sagamesh_testkit::{Direction, Pooler, Proxy, wait};
 use serde_json::json;
 use sqlx::{Postgres, Transaction};
-use testkit::{Direction, Pooler, Proxy, wait};
 
 use crate::suite::deliveries::PAUSED;
 use crate::suite::outages::{IMPORTED_ONCE, assert_no_attempt_used, import, until_unable};

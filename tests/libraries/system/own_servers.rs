@@ -2,9 +2,11 @@
 
 use rig::http::{self, reserve_port};
 use rig::{PATIENCE, Project, checkout, expect, until, until_printed};
+use sagamesh_testkit::{
+    ChildProcess, Nats, NatsIdentity, NatsOptions, NatsUser, Postgres, PostgresOptions, Program, install,
+};
 use serde_json::{Value, json};
 use sqlx::PgPool;
-use testkit::{ChildProcess, Nats, NatsIdentity, NatsOptions, NatsUser, Postgres, PostgresOptions, Program, install};
 
 use crate::MESHCTL;
 use crate::suite::language::{python_project, succeeds};
@@ -42,7 +44,7 @@ async fn trips() -> (Project, Postgres) {
 
 async fn ask(api: &str, id: &str) {
     let post = || async { http::client().post(format!("http://{api}/trips/{id}")).send().await?.error_for_status() };
-    testkit::wait::until("the service to accept a request", PATIENCE, post).await.unwrap();
+    sagamesh_testkit::wait::until("the service to accept a request", PATIENCE, post).await.unwrap();
 }
 
 #[tokio::test]
@@ -129,7 +131,7 @@ async fn a_team_deploys_with_its_own_key(project: &Project, server: &ChildProces
     succeeds(project, &project.root, admit).await;
     for reloads in 1..=2 {
         server.hang_up();
-        let reloaded = testkit::wait::until("a reload", PATIENCE, || async {
+        let reloaded = sagamesh_testkit::wait::until("a reload", PATIENCE, || async {
             let log = server.log_tail(200);
             if log.matches("Reloaded server configuration").count() >= reloads { Ok(()) } else { Err(log) }
         });

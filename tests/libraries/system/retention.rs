@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use async_nats::jetstream::{self, stream::Config};
 use rig::Project;
-use testkit::{ChildProcess, wait};
+use sagamesh_testkit::{ChildProcess, wait};
 
 use crate::starts::{CHARGE, program};
 

@@ -1,8 +1,8 @@
 //! The probe's saga `order`, a join of two parts with a deadline, and its cron schedule.
 
 use rig::{PATIENCE, execute, json_in, observer};
+use sagamesh_testkit::wait;
 use serde_json::{Value, json};
-use testkit::wait;
 
 use crate::suite::bursts::Burst;
 use crate::suite::orders::{CANCELLED, COMPLETED, begin, expire, finish, phone};

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use envelope::Timestamp;
-use nats_rules::AWAITED_FOR;
+use protocol::nats::AWAITED_FOR;
 use rig::Project;
+use sagamesh_testkit::ChildProcess;
 use serde_json::{Value, json};
-use testkit::ChildProcess;
 use tokio::net::TcpListener;
 
 pub(crate) const CHARGE: &str = "subscribers.charge = { event = 'shop.placed.v1', url = '/charge' }\n";

@@ -7,9 +7,9 @@ use std::process::Stdio;
 use rig::http::{self, reserve_port};
 use rig::{PATIENCE, Project, until};
 use rustix::process::{Pid, Signal, getpgid, kill_process, kill_process_group};
+use sagamesh_testkit::process::{family, is_alive};
+use sagamesh_testkit::{ChildProcess, Program, install, wait};
 use sqlx::PgPool;
-use testkit::process::{family, is_alive};
-use testkit::{ChildProcess, Program, install, wait};
 
 use crate::MESHCTL;
 use crate::suite::language::{add_to_python_path, python_project};

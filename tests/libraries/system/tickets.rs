@@ -4,8 +4,8 @@
 
 use rig::{Dev, PATIENCE, checkout, execute, until};
 use rustix::process::Signal;
+use sagamesh_testkit::wait;
 use serde_json::{Value, json};
-use testkit::wait;
 
 use crate::suite::language::{python_project, succeeds};
 

@@ -6,8 +6,8 @@ use async_nats::{ConnectOptions, HeaderMap, jetstream};
 use client::target::DevRecord;
 use envelope::{EventType, Metadata, Subject, Timestamp, ids};
 use project::permissions::{OPERATOR, inbox_prefix};
+use sagamesh_testkit::{install, wait};
 use serde_json::{Value, json};
-use testkit::{install, wait};
 use uuid::Uuid;
 
 use crate::{Dev, PATIENCE, playwright};

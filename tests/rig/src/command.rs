@@ -2,8 +2,8 @@
 
 use std::path::PathBuf;
 
+use sagamesh_testkit::wait;
 use serde_json::Value;
-use testkit::wait;
 use tokio::process::Command;
 
 use crate::PATIENCE;
@@ -14,11 +14,14 @@ use crate::PATIENCE;
 /// was last built in the workspace.
 pub fn meshctl_program() -> PathBuf {
     let own = ["CARGO_BIN_EXE_meshctl", "CARGO_BIN_EXE_meshctl-under-test"].into_iter().find_map(std::env::var_os);
-    let last_built = || {
-        let test = std::env::current_exe().unwrap();
-        test.ancestors().map(|folder| folder.join("meshctl")).find(|program| program.is_file())
-    };
-    own.map(PathBuf::from).or_else(last_built).expect("run `cargo build --workspace --bin meshctl` first")
+    own.map_or_else(|| last_built("meshctl"), PathBuf::from)
+}
+
+/// A program of another package, as it was last built in the workspace.
+pub fn last_built(name: &str) -> PathBuf {
+    let test = std::env::current_exe().unwrap();
+    let found = test.ancestors().map(|folder| folder.join(name)).find(|program| program.is_file());
+    found.unwrap_or_else(|| panic!("run `cargo build --workspace --bin {name}` first"))
 }
 
 /// A command's arguments: either a line that is split at its spaces, or a list.

@@ -6,9 +6,9 @@ use std::path::PathBuf;
 
 use client::target::{DevRecord, ObserverRecord, ServiceRecord};
 use rustix::process::{Pid, Signal, kill_process};
+use sagamesh_testkit::{ChildProcess, wait};
 use serde_json::Value;
 use sqlx::PgPool;
-use testkit::{ChildProcess, wait};
 
 use crate::{PATIENCE, Project, http};
 
@@ -82,6 +82,11 @@ impl Dev {
             if log.matches(text).count() >= times { Ok(()) } else { Err(log) }
         });
         logged.await.unwrap();
+    }
+
+    /// The project, with the program `shop` in place of `meshctl`.
+    pub fn shop(&self) -> Project {
+        Project { meshctl: crate::last_built("shop"), ..self.project.clone() }
     }
 
     /// The current content of `dev.json`.

@@ -1,7 +1,7 @@
 //! Requests with JSON to the servers that a test has started.
 
+use sagamesh_testkit::wait;
 use serde_json::Value;
-use testkit::wait;
 use tokio::net::TcpSocket;
 
 use crate::PATIENCE;

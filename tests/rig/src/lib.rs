@@ -23,7 +23,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-pub use self::command::{Arguments, Ran, expect, json_in, meshctl_program, run, until_printed};
+pub use self::command::{Arguments, Ran, expect, json_in, last_built, meshctl_program, run, until_printed};
 pub use self::dev::Dev;
 pub use self::project::{Project, SECRET};
 pub use self::sql::{execute, until};

@@ -3,8 +3,8 @@
 use std::path::Path;
 
 use reqwest::{Method, RequestBuilder};
+use sagamesh_testkit::{ChildProcess, Program, TestDatabase, wait};
 use serde_json::Value;
-use testkit::{ChildProcess, Program, TestDatabase, wait};
 
 use crate::{PATIENCE, http, meshctl_program};
 
@@ -17,7 +17,7 @@ pub const TOKENS: [&str; 4] = ["--viewer-tokens", VIEWER_TOKEN, "--operator-toke
 
 /// An empty database for an observer.
 pub async fn database() -> TestDatabase {
-    testkit::database("empty", async |_| Ok::<_, std::io::Error>(())).await.unwrap()
+    sagamesh_testkit::database("empty", async |_| Ok::<_, std::io::Error>(())).await.unwrap()
 }
 
 /// An HTTP client of the observer. It sends the operator's token by default.

@@ -5,7 +5,7 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use testkit::install;
+use sagamesh_testkit::install;
 
 use crate::{checkout, meshctl_program};
 
@@ -23,6 +23,7 @@ pub async fn run(selection: &[&str], folder: &Path, state: &Path, environment: V
     playwright.arg("--config").arg(package.join("browser")).arg("--output").arg(results.path());
     playwright.env("NODE_PATH", packages).env("CHROMIUM", chromium).env("FORCE_COLOR", "0");
     playwright.env("MESHCTL", meshctl_program()).env("MESH_STATE_DIR", state);
+    playwright.env("SHOP", meshctl_program().with_file_name("shop"));
     playwright.envs(environment).current_dir(folder);
     let output = tokio::process::Command::from(playwright).output().await.unwrap();
     let report = String::from_utf8_lossy(&output.stdout) + String::from_utf8_lossy(&output.stderr);

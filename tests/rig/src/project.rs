@@ -7,9 +7,9 @@ use std::path::PathBuf;
 use std::process::Stdio;
 use std::sync::Arc;
 
+use sagamesh_testkit::{Nats, NatsOptions, Postgres, PostgresOptions, Program, install, wait};
 use serde_json::Value;
 use tempfile::TempDir;
-use testkit::{Nats, NatsOptions, Postgres, PostgresOptions, Program, install, wait};
 use tokio::process::Command;
 
 use crate::command::{self, Arguments, Ran};
@@ -44,7 +44,8 @@ impl Project {
 
     /// A project that exists already, such as an example.
     pub fn at(root: impl Into<PathBuf>) -> Self {
-        let (home, meshctl) = (Arc::new(testkit::scratch::dir("project").unwrap()), command::meshctl_program());
+        let (home, meshctl) =
+            (Arc::new(sagamesh_testkit::scratch::dir("project").unwrap()), command::meshctl_program());
         Self { root: root.into(), variables: Vec::new(), home, meshctl, flags: Vec::new() }
     }
 
@@ -101,7 +102,7 @@ impl Project {
 
     /// Writes a dump of a whole database in the custom format.
     pub async fn dump(&self, url: &str, file: &str) {
-        let mut dump = self.command(testkit::install::postgres().await.unwrap().directory.join("pg_dump"));
+        let mut dump = self.command(sagamesh_testkit::install::postgres().await.unwrap().directory.join("pg_dump"));
         dump.args(["--format=custom", "--file", file, url]);
         crate::expect(0, dump).await;
     }

@@ -1,7 +1,7 @@
 //! Changes a service's database, and waits for its contents.
 
+use sagamesh_testkit::wait;
 use sqlx::{AssertSqlSafe, PgPool};
-use testkit::wait;
 
 use crate::PATIENCE;
 

@@ -11,7 +11,7 @@ use std::fs;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use testkit::wait;
+use sagamesh_testkit::wait;
 use tokio::process::Command;
 
 use crate::page::{Block, first_id, has_lines};
@@ -89,16 +89,20 @@ impl Reader {
             if ran.code == exit_code(line) { Ok(ran.out) } else { Err(ran.printed()) }
         });
         let printed = printed.await.unwrap();
-        if line.starts_with("cargo mesh order") {
+        if line.starts_with("cargo shop order") {
             self.order_id = first_id(&printed).unwrap().to_string();
         }
     }
 
-    /// Both `cargo mesh` and `meshctl` stand for the `meshctl` under test.
+    /// Both `cargo mesh` and `meshctl` stand for the `meshctl` under test, and `cargo shop` for the program that was last built.
     fn command(&self, line: &str) -> Command {
         let line = line.replace("ORDER_ID", &self.order_id).replacen("cargo mesh ", "meshctl ", 1);
         let mut command = self.dev.command("sh");
-        command.arg("-c").arg(format!(r#"meshctl() {{ "$0" "$@"; }}; {line}"#)).arg(&self.dev.meshctl);
+        let (program, line) = match line.strip_prefix("cargo shop ") {
+            Some(arguments) => (self.dev.shop().meshctl, format!("meshctl {arguments}")),
+            None => (self.dev.meshctl.clone(), line),
+        };
+        command.arg("-c").arg(format!(r#"meshctl() {{ "$0" "$@"; }}; {line}"#)).arg(program);
         command
     }
 }

@@ -10,10 +10,10 @@ use std::process::Stdio;
 use async_nats::{HeaderMap, jetstream};
 use envelope::{EventType, Metadata, Subject, Timestamp, ids};
 use project::nats::User;
+use sagamesh_testkit::{Nats, NatsOptions};
 use sandbox::users::nats_users;
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use testkit::{Nats, NatsOptions};
 use tokio::process::Command;
 use uuid::Uuid;
 

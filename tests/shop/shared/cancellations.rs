@@ -122,7 +122,7 @@ fn an_order_past_its_deadline_is_cancelled_and_refunded() -> Result<()> {
         inventory.freeze().await?;
         let order = shop.place(customer, "EUR", &[(&mug, 1, 1_999)]).await?;
         shop.wait_published(order, "payments.payment_processed.v1").await?;
-        let overdue = format!("update flow_state set deadline_at = now() where order_id = '{order}'");
+        let overdue = format!("update mesh.scheduled set due_at = now() where flow_id = '{order}'");
         shop.servers().execute(Service::Orders, overdue).await?;
         shop.wait_published(order, "orders.order_cancelled.v1").await?;
         inventory.thaw().await?;
@@ -132,6 +132,7 @@ fn an_order_past_its_deadline_is_cancelled_and_refunded() -> Result<()> {
             "inventory.inventory_reserved",
             "orders.order_cancelled",
             "orders.order_created",
+            "orders.order_overdue",
             "payments.payment_processed",
             "payments.refund_issued",
         ];

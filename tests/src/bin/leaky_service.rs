@@ -3,15 +3,15 @@
 use std::process::ExitCode;
 
 use anyhow::anyhow;
-use mesh::http::Path;
-use mesh::prelude::*;
+use sagamesh::http::Path;
+use sagamesh::prelude::*;
 use serde::{Deserialize, Serialize};
 
 const INSERT: &str = "insert into guest values ($1, $2, 9)";
 const TWICE: Policy = Policy { attempts_max: 2, ..Policy::DEFAULT };
 
 /// A guest has booked.
-#[derive(Serialize, Deserialize, schemars::JsonSchema, contracts::Event)]
+#[derive(Serialize, Deserialize, schemars::JsonSchema, sagamesh_contracts::Event)]
 #[event(domain = "rust", key = id, entry, end)]
 struct Booked {
     /// The booking.
@@ -22,7 +22,7 @@ struct Booked {
 }
 
 /// A guest is invited.
-#[derive(Serialize, Deserialize, schemars::JsonSchema, contracts::Event)]
+#[derive(Serialize, Deserialize, schemars::JsonSchema, sagamesh_contracts::Event)]
 #[event(domain = "rust", key = id, entry)]
 struct Invited {
     /// The invitation.
@@ -33,7 +33,7 @@ struct Invited {
 }
 
 /// The invitation could not be sent.
-#[derive(Serialize, Deserialize, schemars::JsonSchema, contracts::Event)]
+#[derive(Serialize, Deserialize, schemars::JsonSchema, sagamesh_contracts::Event)]
 #[event(domain = "rust", key = id, end)]
 struct Abandoned {
     /// The invitation.

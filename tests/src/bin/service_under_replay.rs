@@ -8,10 +8,10 @@ use events::{
     CancelReason, FailureReason, InventoryFailed, InventoryReserved, OrderCancelled, OrderConfirmed, OrderCreated,
     PaymentProcessed, RefundIssued, RefundReason,
 };
-use mesh::prelude::*;
 use payments::domain::Payment;
 use payments::store;
 use payments::subscribers::{ChargeCustomer, RefundCancelledOrder, RefundFailedOrder};
+use sagamesh::prelude::*;
 use uuid::Uuid;
 
 /// The total that the build `superstitious` rejects.
@@ -54,7 +54,7 @@ struct Superstitious;
 impl Subscriber for Superstitious {
     type Event = OrderCreated;
     const NAME: &'static str = ChargeCustomer::NAME;
-    const PUBLISHES: mesh::Publishes = ChargeCustomer::PUBLISHES;
+    const PUBLISHES: sagamesh::Publishes = ChargeCustomer::PUBLISHES;
 
     async fn handle(&self, tx: &mut Tx, received: Received<OrderCreated>) -> Result<Handled, Failure> {
         if received.event.total.minor == UNLUCKY {
@@ -64,8 +64,8 @@ impl Subscriber for Superstitious {
         ChargeCustomer.handle(tx, received).await
     }
 
-    fn policy(&self) -> mesh::Policy {
-        mesh::Policy { attempts_max: 3, ..mesh::Policy::default() }
+    fn policy(&self) -> sagamesh::Policy {
+        sagamesh::Policy { attempts_max: 3, ..sagamesh::Policy::default() }
     }
 }
 
@@ -109,7 +109,7 @@ struct NoTombstone;
 impl Subscriber for NoTombstone {
     type Event = OrderCancelled;
     const NAME: &'static str = RefundCancelledOrder::NAME;
-    const PUBLISHES: mesh::Publishes = RefundCancelledOrder::PUBLISHES;
+    const PUBLISHES: sagamesh::Publishes = RefundCancelledOrder::PUBLISHES;
 
     async fn handle(&self, tx: &mut Tx, received: Received<OrderCancelled>) -> Result<Handled, Failure> {
         if store::lock(&mut *tx, received.event.order_id).await?.is_none() {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use envelope::Timestamp;
-use mesh::clock::{Clock, SharedClock, System};
+use sagamesh::clock::{Clock, SharedClock, System};
 use uuid::Uuid;
 
 /// The variable that names the file with the clock's offset, in seconds.

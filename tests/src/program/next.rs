@@ -7,9 +7,9 @@ use std::time::Duration;
 use anyhow::anyhow;
 use envelope::Event;
 use events::{CancelReason, PaymentDeclined};
-use mesh::{Failure, Handled, Received, Service, Subscriber, Tx};
 use orders::domain::{Decision, Input, Status, on};
 use orders::{Settings, deadline, http, store, subscribers};
+use sagamesh::{Failure, Handled, Received, Service, Subscriber, Tx};
 use serde::{Deserialize, Serialize};
 use sqlx::SqlSafeStr;
 use sqlx::migrate::{Migration, MigrationType, Migrator};
@@ -51,8 +51,8 @@ pub(super) fn service(settings: Settings) -> Service {
         .subscribe(subscribers::ConfirmOrder)
         .subscribe(CancelDeclinedOrder)
         .subscribe(subscribers::CancelRefundedOrder)
-        .every(PERIOD, deadline::OrderDeadline::default())
-        .every(PERIOD, deadline::WatchOverdueFlows)
+        .subscribe(subscribers::CancelOverdueOrder)
+        .every(PERIOD, deadline::OrderDeadline)
         .routes(http::routes(settings))
         .operation::<http::PlaceOrder>()
         .operation::<http::CancelOrder>()

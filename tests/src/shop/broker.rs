@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Result, anyhow};
 use async_nats::jetstream;
 use futures_util::future::{join_all, try_join_all};
-use testkit::{Nats, NatsCluster, NatsOptions, wait};
+use sagamesh_testkit::{Nats, NatsCluster, NatsOptions, wait};
 
 const STREAM: &str = "EVT";
 /// The number of nodes in a cluster.
@@ -106,7 +106,7 @@ impl Broker {
         self.nodes().iter().map(Nats::url).collect::<Vec<_>>().join(",")
     }
 
-    pub(super) async fn apply(&self, directory: &Path) -> testkit::Result<()> {
+    pub(super) async fn apply(&self, directory: &Path) -> sagamesh_testkit::Result<()> {
         match self {
             Broker::Alone(nats) => nats.apply(directory).await,
             Broker::Cluster(cluster) => cluster.apply(directory).await,

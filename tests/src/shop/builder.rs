@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use futures_util::future::try_join_all;
-use testkit::{AdjustableClock, NatsOptions, PostgresOptions, Smtp};
+use sagamesh_testkit::{AdjustableClock, NatsOptions, PostgresOptions, Smtp};
 
 use super::logs::Logs;
 use super::mails;

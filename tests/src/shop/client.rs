@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, ensure};
 use reqwest::header::HeaderMap;
+use sagamesh_testkit::wait;
 use serde_json::Value;
-use testkit::wait;
 
 use super::{Replica, Service, Shop};
 

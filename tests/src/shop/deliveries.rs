@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use async_nats::jetstream;
 use futures_util::TryStreamExt;
-use testkit::wait;
+use sagamesh_testkit::wait;
 
 use super::{Mails, Replica, Shop};
 use crate::checker::Stored;

@@ -20,7 +20,7 @@ pub(super) struct Logs {
 
 impl Logs {
     pub(super) fn create(bed: Bed, name: &str) -> Result<Logs> {
-        let directory = testkit::scratch::dir(name)?;
+        let directory = sagamesh_testkit::scratch::dir(name)?;
         Ok(Logs { name: name.to_owned(), directory, bed, forget: AtomicBool::new(false) })
     }
 

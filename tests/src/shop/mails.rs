@@ -5,8 +5,8 @@ use std::time::Duration;
 use anyhow::{Result, anyhow};
 use async_nats::jetstream;
 use futures_util::TryStreamExt;
+use sagamesh_testkit::Smtp;
 use serde_json::Value;
-use testkit::Smtp;
 
 use super::replica::Environment;
 use super::{Replica, Shop};
@@ -51,7 +51,7 @@ impl Mails {
     /// # Errors
     /// When it cannot be read.
     pub fn taken(&self) -> Result<Vec<Mail>> {
-        let read = |mail: testkit::smtp::Mail| Mail {
+        let read = |mail: sagamesh_testkit::smtp::Mail| Mail {
             message_id: mail.header("Message-ID").unwrap_or_default().to_owned(),
             answered: mail.answered_after.is_some_and(|waited| waited < ANSWER),
             to: mail.to,

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use testkit::{ChildProcess, Program};
+use sagamesh_testkit::{ChildProcess, Program};
 
 /// How long migrations may take.
 const LIMIT: Duration = Duration::from_secs(60);

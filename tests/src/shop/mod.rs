@@ -42,7 +42,7 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use anyhow::{Result, anyhow, bail};
-use testkit::Nats;
+use sagamesh_testkit::Nats;
 
 pub use broker::Broker;
 pub use builder::ShopBuilder;

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use anyhow::{Result, anyhow};
 use async_nats::jetstream;
+use sagamesh_testkit::wait;
 use serde_json::Value;
-use testkit::wait;
 use uuid::Uuid;
 
 use super::{Service, Shop, forge, mails};

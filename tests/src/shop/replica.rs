@@ -11,8 +11,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use anyhow::{Result, anyhow, ensure};
+use sagamesh_testkit::{AdjustableClock, ChildProcess, wait};
 use sandbox::ports::Port;
-use testkit::{AdjustableClock, ChildProcess, wait};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 

@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use anyhow::{Result, anyhow};
+use sagamesh_testkit::{Signed, TlsFiles};
 use tempfile::TempDir;
-use testkit::{Signed, TlsFiles};
 
 use super::replica::Environment;
 
@@ -36,7 +36,7 @@ pub struct Secrets {
 
 impl Secret {
     fn mount(files: &[(&str, &str)]) -> Result<Secret> {
-        let secret = Secret { directory: testkit::scratch::dir("secret")?, version: AtomicU32::new(0) };
+        let secret = Secret { directory: sagamesh_testkit::scratch::dir("secret")?, version: AtomicU32::new(0) };
         secret.replace(files)?;
         for (key, _) in files {
             symlink(Path::new(CURRENT).join(key), secret.file(key))?;

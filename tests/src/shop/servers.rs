@@ -9,10 +9,10 @@ use anyhow::{Context, Result, anyhow};
 use futures_util::future::try_join_all;
 use project::accounts;
 use project::nats::Declaration;
+use sagamesh_testkit::{NatsOptions, NatsUser, Postgres, PostgresOptions, Proxy, wait};
 use serde_json::{Value, json};
 use sqlx::{AssertSqlSafe, Connection, PgConnection};
 use tempfile::TempDir;
-use testkit::{NatsOptions, NatsUser, Postgres, PostgresOptions, Proxy, wait};
 use tokio::sync::Mutex;
 use uuid::Uuid;
 
@@ -92,7 +92,7 @@ impl Servers {
     /// Starts NATS, and one PostgreSQL for all services or one for each. Creates the databases, roles, stream and durable
     /// consumers.
     pub(super) async fn start(layout: &Layout, declarations: &Declarations) -> Result<Servers> {
-        let declared = testkit::scratch::dir("nats-declarations")?;
+        let declared = sagamesh_testkit::scratch::dir("nats-declarations")?;
         declare(declared.path(), declarations)?;
         let users = users(&declared.path().join("users.json"))?;
         let (postgres, broker) = tokio::try_join!(databases(layout), broker(layout, users, declared.path()))?;

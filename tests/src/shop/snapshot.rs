@@ -9,8 +9,8 @@ use clap::Parser;
 use meshctl::cli::Cli;
 use meshctl::outcome::Outcome;
 use project::permissions::OPERATOR;
+use sagamesh_testkit::{Nats, Postgres};
 use sqlx::{AssertSqlSafe, Connection, PgConnection};
-use testkit::{Nats, Postgres};
 
 use super::{Servers, Service, Shop, repository};
 
@@ -33,7 +33,7 @@ impl Shop {
         if self.nats().process().is_running() {
             self.nats().term().await?;
         }
-        let dumps = testkit::scratch::dir("dumps")?;
+        let dumps = sagamesh_testkit::scratch::dir("dumps")?;
         let mut tar = pack(archive, dumps.path());
         for service in Service::ALL {
             let sql = dump(self.servers.postgres(service)?, service.name())?;

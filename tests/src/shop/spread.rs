@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use sagamesh_testkit::{Nats, wait};
 use serde_json::Value;
-use testkit::{Nats, wait};
 use tokio::sync::Mutex;
 
 use super::{Servers, Service, mails};

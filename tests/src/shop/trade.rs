@@ -5,8 +5,8 @@ use std::fmt;
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, ensure};
+use sagamesh_testkit::wait;
 use serde_json::{Value, json};
-use testkit::wait;
 use uuid::Uuid;
 
 use super::client::{Method, Reply, Request};

@@ -16,7 +16,7 @@ pub(super) fn build() -> anyhow::Result<()> {
     if copy.exists() {
         fs::remove_dir_all(&copy).with_context(|| format!("cannot remove {}", copy.display()))?;
     }
-    for file in tree::paths()?.iter().filter(|file| root.join(file).is_file()) {
+    for file in tree::paths()?.iter().filter(|file| root.join(file).exists()) {
         copy_file(&root.join(file), &copy.join(file)).with_context(|| format!("cannot copy {file}"))?;
     }
     tree::run(&mut apply(&copy)).with_context(|| format!("{PATCH} no longer applies: update it to the runtime"))?;
@@ -30,6 +30,9 @@ pub(super) fn build() -> anyhow::Result<()> {
 /// Keeps the modification time, so that Cargo rebuilds only what has changed.
 fn copy_file(from: &Path, to: &Path) -> std::io::Result<()> {
     fs::create_dir_all(to.parent().unwrap_or(to))?;
+    if let Ok(target) = fs::read_link(from) {
+        return std::os::unix::fs::symlink(target, to);
+    }
     fs::copy(from, to)?;
     File::open(to)?.set_modified(fs::metadata(from)?.modified()?)
 }

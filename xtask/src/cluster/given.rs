@@ -3,8 +3,8 @@
 use std::fs;
 
 use anyhow::Context;
+use sagamesh_testkit::Smtp;
 use serde_json::{Value, json};
-use testkit::Smtp;
 use tokio::net::{TcpListener, TcpStream};
 
 use super::host::NODE;

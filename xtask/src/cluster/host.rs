@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
-use testkit::wait;
+use sagamesh_testkit::wait;
 use tokio::process::Command;
 
 /// The node's address, in the network of its pods.
@@ -80,7 +80,7 @@ impl Cgroups {
         let mut created = Self(BTreeMap::new());
         for (controllers, place) in hierarchies(&fs::read_to_string("/proc/self/cgroup")?) {
             let ours = PathBuf::from(format!("/sys/fs/cgroup/{}{place}", controllers.trim_start_matches("name=")));
-            let folder = ours.join(format!("event-mesh-cluster-{}", std::process::id()));
+            let folder = ours.join(format!("sagamesh-cluster-{}", std::process::id()));
             fs::create_dir(&folder).with_context(|| format!("cannot make the cgroup {}", folder.display()))?;
             created.0.insert(controllers.to_owned(), folder.clone());
             // A new cpuset has no CPUs and accepts no process until it gets some.

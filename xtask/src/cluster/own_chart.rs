@@ -46,7 +46,7 @@ async fn serves(shell: &Shell, tag: &str) -> anyhow::Result<()> {
     let images = "jsonpath={.items[*].spec.containers[*].image}";
     let pods =
         format!("kubectl --namespace travel get pods --selector app.kubernetes.io/instance=trips --output '{images}'");
-    let expected = format!("{REGISTRY}/travel/trips:{tag} {REGISTRY}/event-mesh/sidecar:{VERSION}");
+    let expected = format!("{REGISTRY}/travel/trips:{tag} {REGISTRY}/sagamesh/sidecar:{VERSION}");
     shell.until(&pods, |found| found == expected).await?;
     let trip: serde_json::Value = shell.until(REQUEST_TRIP, |_| true).await?.parse()?;
     let id = trip["trip_id"].as_str().with_context(|| format!("no trip in {trip}"))?;

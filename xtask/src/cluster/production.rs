@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
+use sagamesh_testkit::{Smtp, wait};
 use serde_json::Value;
-use testkit::{Smtp, wait};
 use tokio::time::Instant;
 
 use super::evidence::{count_events, each_once, has_captured, is_green, nothing_is_left};
@@ -54,9 +54,10 @@ pub(super) async fn run(shell: &Shell, page: &Page) -> anyhow::Result<()> {
 async fn start_load(shell: &Shell) -> anyhow::Result<Running> {
     let urls =
         ["orders", "payments", "inventory"].map(|name| format!("--url {name}=http://shop-{name}.shop.svc")).join(" ");
+    let flags = MESHCTL.trim_start_matches("meshctl ");
     let load = shell.start(&format!(
         r#"export PAYMENTS_API_TOKEN=$(cat keys/values/payments-env/*) INVENTORY_API_TOKEN=$(cat keys/values/inventory-env/*)
-        exec {MESHCTL} --nats-creds keys/operator.nk load --json --rate 2 --duration 3600 --timeout 180 {urls} \
+        exec shop {flags} --nats-creds keys/operator.nk load --json --rate 2 --duration 3600 --timeout 180 {urls} \
           --mix confirmed=8,declined=1,out_of_stock=1"#
     ))?;
     shell

@@ -117,7 +117,7 @@ async fn install_reports(shell: &Shell, page: &Page) -> anyhow::Result<()> {
 async fn has_images(shell: &Shell, service: &str, sidecar_tag: &str, own_tag: &str) -> anyhow::Result<()> {
     let images = "jsonpath={.spec.template.spec.containers[*].image}";
     let found = shell.run(&format!("kubectl --namespace travel get deployment/{service} --output '{images}'")).await?;
-    let expected = format!("{REGISTRY}/event-mesh/sidecar:{sidecar_tag} {REGISTRY}/travel/{service}:{own_tag}");
+    let expected = format!("{REGISTRY}/sagamesh/sidecar:{sidecar_tag} {REGISTRY}/travel/{service}:{own_tag}");
     ensure!(found == expected, "{service} runs {found}, not {expected}");
     Ok(())
 }

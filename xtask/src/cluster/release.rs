@@ -51,6 +51,7 @@ pub(super) fn write(runtime: &Runtime, built: Option<&Path>, state: &Path, with_
         }
     }
     if with_shop {
+        fs::copy(program("shop")?, meshctl.with_file_name("shop"))?;
         images::of_program(state, &program("loyalty")?, format!("{REGISTRY}/loyalty/loyalty:{TEAM_TAG}"))?;
     }
     Ok(meshctl)

@@ -8,8 +8,8 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::Context;
+use sagamesh_testkit::install;
 use serde_json::{Value, json};
-use testkit::install;
 
 use super::images::{self, Image, REGISTRY, TEAM_NEXT, TEAM_TAG};
 use super::shell::Shell;

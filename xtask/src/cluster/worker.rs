@@ -4,7 +4,7 @@
 
 use std::fs;
 
-use testkit::install;
+use sagamesh_testkit::install;
 
 use super::images::{PAUSE, REGISTRY};
 use super::node::{self, Node};
@@ -20,7 +20,7 @@ impl Worker {
     pub(super) async fn three(shell: &Shell) -> anyhow::Result<[Self; 3]> {
         let export = format!(
             r#"ctr -n k8s.io images export "$STATE/images.tar" {PAUSE} \
-              $(ctr -n k8s.io images list --quiet | grep -E '^{REGISTRY}/(nats|travel/|event-mesh/(meshctl|sidecar))')
+              $(ctr -n k8s.io images list --quiet | grep -E '^{REGISTRY}/(nats|travel/|sagamesh/(meshctl|sidecar))')
             kubectl taint node node node-role.kubernetes.io/control-plane:NoSchedule"#
         );
         shell.run(&export).await?;

@@ -19,7 +19,7 @@ pub(crate) fn files() -> [String; 2] {
 
 /// Puts the two files below `prefix`. Its `bin/meshctl` makes them for new projects, so they are what a build from the source gives.
 pub(crate) fn pack(prefix: &Path) -> anyhow::Result<()> {
-    let scratch = testkit::scratch::dir("libraries")?;
+    let scratch = sagamesh_testkit::scratch::dir("libraries")?;
     for (language, file) in ["typescript", "python"].into_iter().zip(files()) {
         let mut init = Command::new(prefix.join("bin/meshctl"));
         init.args(["init", language, "--language", language, "--no-sync"]);

@@ -58,7 +58,7 @@ pub(crate) fn strip(program: &Path, to: &Path) -> anyhow::Result<()> {
 }
 
 fn install_debug(programs: &[&str], bin: &Path) -> anyhow::Result<()> {
-    let mut build = tree::cargo(&["build", "--locked", "--workspace", "--features", "meshctl/workspace"]);
+    let mut build = tree::cargo(&["build", "--locked", "--workspace", "--features", "sagamesh-meshctl/workspace"]);
     tree::run(build.args(programs.iter().flat_map(|program| ["--bin", program])))?;
     programs.iter().try_for_each(|program| strip(&tree::target().join("debug").join(program), &bin.join(program)))
 }

@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::ensure;
+use sagamesh_testkit::install;
 use serde_json::{Value, json};
-use testkit::install;
 
 use super::builder::{Builder, without_daemon};
 use super::layout::Layout;
@@ -27,7 +27,7 @@ pub(crate) fn archive_name(program: &str) -> String {
 
 /// Writes the images of a static program, which is `built` for each of some platforms, to the folder `out`.
 pub(crate) async fn archive(program: &str, built: &[(Platform, PathBuf)], out: &Path) -> anyhow::Result<()> {
-    let work = testkit::scratch::dir("image")?;
+    let work = sagamesh_testkit::scratch::dir("image")?;
     let builder = without_daemon(install::buildah().await?, work.path())?;
     let context = work.path().join("context");
     built.iter().try_for_each(|(platform, file)| lay_out(&context, program, *platform, file, ""))?;

@@ -9,13 +9,13 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::Context;
-use testkit::install;
+use sagamesh_testkit::install;
 
 use super::builder::Builder;
 use super::ca_bundle;
 use crate::tree::{self, with_folder};
 
-pub(super) const NAME: &str = "localhost/event-mesh/base:trial";
+pub(super) const NAME: &str = "localhost/sagamesh/base:trial";
 const SYSTEM: [&str; 4] = ["/usr", "/bin", "/lib", "/lib64"];
 const CA_BUNDLE: &str = "/etc/ssl/certs/ca-certificates.crt";
 

@@ -6,8 +6,8 @@ use std::process::Command;
 
 use anyhow::Context;
 use clap::ValueEnum;
+use sagamesh_testkit::install::Tool;
 use serde_json::json;
-use testkit::install::Tool;
 
 use super::container::is_root;
 use super::platform::Platform;

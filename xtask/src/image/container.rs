@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, anyhow, ensure};
+use sagamesh_testkit::{ChildProcess, Nats, NatsOptions, Program, TlsFiles, wait};
 use serde_json::Value;
-use testkit::{ChildProcess, Nats, NatsOptions, Program, TlsFiles, wait};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 

@@ -7,9 +7,9 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, anyhow, ensure};
+use sagamesh_testkit::{ChildProcess, Postgres, PostgresOptions, Program, install, wait};
 use serde_json::Value;
 use sqlx::{Connection, PgConnection};
-use testkit::{ChildProcess, Postgres, PostgresOptions, Program, install, wait};
 
 use super::archive::USER;
 use super::base;
@@ -66,7 +66,7 @@ pub(super) fn run(meshctl: Option<&Path>) -> anyhow::Result<()> {
     let meshctl = meshctl.map_or_else(build_meshctl, |given| Ok(given.canonicalize()?))?;
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     runtime.block_on(async {
-        let work = testkit::scratch::dir("images")?;
+        let work = sagamesh_testkit::scratch::dir("images")?;
         let builder = without_daemon(install::buildah_for_run().await?, work.path())?;
         let builder = builder.configured(settings(work.path())?);
         let shared = base::build(&builder, &work.path().join("base")).await?;
@@ -92,7 +92,7 @@ fn settings(work: &Path) -> anyhow::Result<PathBuf> {
 }
 
 fn build_meshctl() -> anyhow::Result<PathBuf> {
-    let build = ["build", "--locked", "--workspace", "--features", "meshctl/workspace", "--bin", "meshctl"];
+    let build = ["build", "--locked", "--workspace", "--features", "sagamesh-meshctl/workspace", "--bin", "meshctl"];
     tree::run(&mut tree::cargo(&build))?;
     Ok(tree::target().join("debug/meshctl"))
 }

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 
 use clap::ValueEnum;
-use testkit::install;
+use sagamesh_testkit::install;
 
 use super::builder::{Builder, without_daemon};
 use super::container::Broker;
@@ -18,7 +18,7 @@ const PROGRAM: &str = "notifications";
 pub(super) fn run() -> anyhow::Result<()> {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     runtime.block_on(async {
-        let work = testkit::scratch::dir("image")?;
+        let work = sagamesh_testkit::scratch::dir("image")?;
         let builder = without_daemon(install::buildah().await?, work.path())?;
         let host = Platform::host();
         let built = link(PROGRAM, host, Build::Trial)?;

@@ -8,8 +8,8 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use sagamesh_testkit::install;
 use serde_json::{Value, json};
-use testkit::install;
 
 use super::{VERSION, emptied};
 use crate::dist::libraries;
@@ -40,7 +40,8 @@ pub(crate) struct Packages {
 
 impl Packages {
     pub(crate) fn run(&self) -> anyhow::Result<()> {
-        let (out, prefix) = (emptied(tree::target().join("dist/packages"))?, testkit::scratch::dir("packages")?);
+        let (out, prefix) =
+            (emptied(tree::target().join("dist/packages"))?, sagamesh_testkit::scratch::dir("packages")?);
         match &self.meshctl {
             Some(built) => programs::strip(built, &with_folder(prefix.path().join("bin/meshctl"))?)?,
             None => programs::install(&["meshctl"], &prefix.path().join("bin"), Build::for_this_machine(self.debug))?,
@@ -65,7 +66,7 @@ pub(super) fn write_shared(prefix: &Path, out: &Path) -> anyhow::Result<()> {
     for file in libraries::files() {
         fs::copy(prefix.join(libraries::FOLDER).join(&file), out.join(file))?;
     }
-    let folder = testkit::scratch::dir("launcher")?;
+    let folder = sagamesh_testkit::scratch::dir("launcher")?;
     let launcher = with_folder(folder.path().join("bin/meshctl"))?;
     fs::write(&launcher, include_str!("packages/meshctl.sh"))?;
     fs::set_permissions(launcher, fs::Permissions::from_mode(0o755))?;
@@ -76,7 +77,7 @@ pub(super) fn write_shared(prefix: &Path, out: &Path) -> anyhow::Result<()> {
 
 /// Writes the npm package and the wheel of one platform. `prefix` has its `bin/meshctl`, and the packed libraries.
 pub(super) fn write(target: Target, prefix: &Path, out: &Path) -> anyhow::Result<()> {
-    let scratch = testkit::scratch::dir("packages")?;
+    let scratch = sagamesh_testkit::scratch::dir("packages")?;
     let npm = scratch.path().join("npm");
     copy_program(prefix, &npm.join("bin"), &npm)?;
     npm_pack(&target.npm_package(NAME), target.npm_constraints(), &npm, out)?;

@@ -18,7 +18,7 @@ pub(crate) struct Publish {
     /// The registries to upload to. A failure in one does not keep the others from theirs
     #[arg(value_enum, default_values = ["oci", "npm", "pypi", "crates"])]
     to: Vec<Registry>,
-    /// The OCI registry. Images go to REGISTRY/event-mesh/PROGRAM, and charts to REGISTRY/event-mesh/charts/NAME
+    /// The OCI registry. Images go to REGISTRY/sagamesh/PROGRAM, and charts to REGISTRY/sagamesh/charts/NAME
     #[arg(long)]
     registry: Option<String>,
     /// The folder that `release` has written [default: target/dist/VERSION]
@@ -77,7 +77,7 @@ impl Publish {
         let folder = self.from.clone().unwrap_or_else(folder);
         let files = file_names(&folder)
             .with_context(|| format!("cannot read {}: run `cargo xtask release`", folder.display()))?;
-        let scratch = testkit::scratch::dir("publish")?;
+        let scratch = sagamesh_testkit::scratch::dir("publish")?;
         let planned = self.to.iter().map(|registry| self.uploads(*registry, &scratch.path().to_string_lossy()));
         let planned = planned.collect::<anyhow::Result<Vec<_>>>()?;
         for Upload { file, .. } in planned.iter().flatten() {
@@ -119,7 +119,7 @@ fn images_and_charts(registry: &str) -> Vec<Upload> {
         Upload::new(&file, &["skopeo", "copy", "--all", &from, &to], &["skopeo", "inspect", "--raw", &to])
     });
     let charts = dist::CHARTS.map(|chart| {
-        let (name, to) = (chart.trim_start_matches("helm/"), format!("oci://{registry}/event-mesh/charts"));
+        let (name, to) = (chart.trim_start_matches("helm/"), format!("oci://{registry}/sagamesh/charts"));
         let (file, there) = (format!("{name}-{VERSION}.tgz"), format!("{to}/{name}"));
         Upload::new(&file, &["helm", "push", &file, &to], &["helm", "show", "chart", &there, "--version", VERSION])
     });

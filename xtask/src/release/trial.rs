@@ -11,7 +11,6 @@ use std::process::Command;
 use anyhow::{Context, ensure};
 use serde_json::json;
 
-use super::manifests::{self, FAMILY};
 use super::packages::trial::{self as without_rust, Registry};
 use super::{CHECKSUMS, VERSION, emptied, hidden};
 use crate::portable::Target;
@@ -49,7 +48,7 @@ impl TryRelease {
         let release = super::folder();
         let checksums = fs::read_to_string(release.join(CHECKSUMS)).context("run `cargo xtask release` first")?;
         tree::run(Command::new("sha256sum").args(["--check", "--quiet", CHECKSUMS]).current_dir(&release))?;
-        let scratch = testkit::scratch::dir("try-release")?;
+        let scratch = sagamesh_testkit::scratch::dir("try-release")?;
         let cache = self.cache.as_deref().unwrap_or(scratch.path()).join("try-release");
         fs::create_dir_all(&cache)?;
         let cache = cache.canonicalize()?;
@@ -70,7 +69,7 @@ impl TryRelease {
             fill_registry(&cache.join("registry"), &release, &checksums)?;
             let user = User::new(&cache)?;
             user.try_meshctl(&install(&user, &release)?)?;
-            println!("{source:?}: the shop's demo, and a new project's demo and tests passed");
+            println!("{source:?}: a new project's demo and tests passed");
         }
         Ok(())
     }
@@ -112,7 +111,7 @@ impl User {
             cache.join("target"),
         );
         // With nothing optimised, the builds are shorter and share more.
-        let ours = manifests::read(".")?;
+        let ours: toml::Table = fs::read_to_string(tree::root().join("Cargo.toml"))?.parse()?;
         for package in ours["profile"]["dev"]["package"].as_table().into_iter().flat_map(toml::Table::keys) {
             config += &format!("profile.dev.package.{package:?} = {{ opt-level = 0, debug = false }}\n");
         }
@@ -122,31 +121,30 @@ impl User {
 
     /// This and the next two install `meshctl`, and return how a new project then has to name the runtime.
     fn install_crates(&self, _release: &Path) -> anyhow::Result<String> {
-        tree::run(self.command("cargo").args(INSTALL).arg(format!("{FAMILY}-meshctl")))?;
-        Ok(format!("package = {FAMILY:?}, version = {VERSION:?}"))
+        tree::run(self.command("cargo").args(INSTALL).arg("sagamesh-meshctl"))?;
+        Ok(format!("version = {VERSION:?}"))
     }
 
     fn install_archive(&self, release: &Path) -> anyhow::Result<String> {
         let is_archive = |name: &String| name.contains(Target::HOST.archive()) && name.ends_with(".tar.gz");
         let archive = super::file_names(release)?.into_iter().find(is_archive);
         unpack(&release.join(archive.context("the release has no archive for this machine")?), &self.prefix)?;
-        Ok(format!("path = {:?}", self.prefix.join("share/event-mesh/source/crates/mesh")))
+        Ok(format!("path = {:?}", self.prefix.join("share/sagamesh/source/crates/mesh")))
     }
 
     fn install_clone(&self, _release: &Path) -> anyhow::Result<String> {
         let clone = self.folder.join("mesh.git");
         tree::run(Command::new("git").args(["clone", "--quiet", "--bare"]).arg(tree::root()).arg(&clone))?;
         let url = format!("file://{}", clone.display());
-        tree::run(self.command("cargo").args(INSTALL).args(["--git", &url, "meshctl"]))?;
+        tree::run(self.command("cargo").args(INSTALL).args(["--git", &url, "sagamesh-meshctl"]))?;
         Ok(format!("git = {url:?}, rev = "))
     }
 
     fn try_meshctl(&self, dependency: &str) -> anyhow::Result<()> {
         let (meshctl, project) = (self.prefix.join("bin/meshctl"), self.folder.join("travel"));
-        tree::run(self.command(&meshctl).arg("demo"))?;
         tree::run(self.command(&meshctl).args(["init", "travel"]))?;
         let manifest = fs::read_to_string(project.join("Cargo.toml"))?;
-        ensure!(manifest.contains(&format!("\nmesh = {{ {dependency}")), "expected `{dependency}` in:\n{manifest}");
+        ensure!(manifest.contains(&format!("\nsagamesh = {{ {dependency}")), "expected `{dependency}` in:\n{manifest}");
         tree::run(self.command(&meshctl).arg("demo").current_dir(&project))?;
         tree::run(self.command("cargo").arg("test").env("MESHCTL", &meshctl).current_dir(&project))
     }

@@ -10,7 +10,7 @@ use super::*;
 const ONE: &str = "create or replace function mesh.one(a integer) returns integer language sql return 1;";
 
 async fn find(migrator: &Migrator, released: i64, sources: &[Source<'_>]) -> anyhow::Result<Vec<Step>> {
-    let database = testkit::database("empty", |_| async { Ok::<_, sqlx::Error>(()) }).await.unwrap();
+    let database = sagamesh_testkit::database("empty", |_| async { Ok::<_, sqlx::Error>(()) }).await.unwrap();
     let mut connection = PgConnection::connect(database.url()).await.unwrap();
     changes::find(&mut connection, migrator, released, sources).await
 }

@@ -5,8 +5,8 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::Context;
+use sagamesh_testkit::install;
 use serde_json::Value;
-use testkit::install;
 use tokio::runtime::Runtime;
 
 use crate::scripts::{copy, link_dependencies};
@@ -54,7 +54,7 @@ fn python_modules(tree: &Tree) -> Vec<String> {
 
 fn typescript(runtime: &Runtime, tree: &Tree, out: &Path) -> anyhow::Result<()> {
     // The compiler looks for `node_modules` beside the sources, so work on a copy.
-    let copies = testkit::scratch::dir("reference")?;
+    let copies = sagamesh_testkit::scratch::dir("reference")?;
     let (library, tools) = (copies.path().join(TYPESCRIPT_LIBRARY), copies.path().join(TOOLS));
     copy(tree, TYPESCRIPT_LIBRARY, copies.path())?;
     copy(tree, TOOLS, copies.path())?;
@@ -73,7 +73,7 @@ fn rust(out: &Path) -> anyhow::Result<()> {
     // An earlier `cargo doc` may have left the pages of other crates there.
     tree::run(&mut tree::cargo(&["clean", "--doc"]))?;
     let mut cargo = tree::cargo(&["doc", "--workspace", "--lib", "--no-deps"]);
-    tree::run(cargo.args(["--features", "mesh/cron,mesh/openapi,mesh/testing"]))?;
+    tree::run(cargo.args(["--features", "sagamesh/cron,sagamesh/openapi,sagamesh/testing"]))?;
     tree::run(Command::new("cp").arg("-R").arg(tree::target().join("doc")).arg(out))
 }
 

@@ -25,7 +25,7 @@ fn missing_different_and_left_over_metadata_is_reported() {
 
 #[test]
 fn writing_replaces_and_removes_stale_metadata() {
-    let folder = testkit::scratch::dir("metadata").unwrap();
+    let folder = sagamesh_testkit::scratch::dir("metadata").unwrap();
     let place = folder.path().join(".sqlx");
     let fresh = metadata(&[("query-2.json", "select 2"), ("query-3.json", "select 3")]);
     write(&place, &Metadata::new(), &metadata(&[("query-1.json", "select 1"), ("query-2.json", "old")])).unwrap();
@@ -35,7 +35,7 @@ fn writing_replaces_and_removes_stale_metadata() {
 
 #[test]
 fn the_modification_time_is_restored_unless_the_file_was_edited() {
-    let folder = testkit::scratch::dir("touched").unwrap();
+    let folder = sagamesh_testkit::scratch::dir("touched").unwrap();
     let source = folder.path().join("lib.rs");
     std::fs::write(&source, "one").unwrap();
     let modified = |path: &Path| std::fs::metadata(path).unwrap().modified().unwrap();

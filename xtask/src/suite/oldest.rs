@@ -8,7 +8,7 @@ use std::ffi::OsString;
 use std::process::Command;
 use std::time::Instant;
 
-use testkit::install::{self, NATS_SERVER_OLDEST, POSTGRES_OLDEST, Version};
+use sagamesh_testkit::install::{self, NATS_SERVER_OLDEST, POSTGRES_OLDEST, Version};
 use tokio::runtime::Runtime;
 
 use super::{Report, TEST};

@@ -119,7 +119,7 @@ mod tests {
     /// `cargo mesh dev` and the chaos suite must not get leases of an hour.
     #[test]
     fn only_quick_test_programs_are_started_patient() {
-        let target = testkit::scratch::dir("target").unwrap();
+        let target = sagamesh_testkit::scratch::dir("target").unwrap();
         let is_patient = |program: &str| {
             let program = tree::with_folder(target.path().join(program)).unwrap();
             std::os::unix::fs::symlink("/bin/bash", &program).unwrap();

@@ -36,6 +36,9 @@ const LAYERS: [(&str, &[&str]); 2] = [
     ("crates/meshctl/src/", &["cli", "commands"]),
 ];
 
+/// The folder of the runtime whose modules each belong to the layer of their name.
+const SIDECAR: &str = "sidecar";
+
 const TYPESCRIPT: &str = "libraries/typescript/src/";
 
 /// Stops following re-exports at this depth. A longer chain is assumed to be a function with the same name as its module.
@@ -78,7 +81,9 @@ fn check_crate(tree: &Tree, source: &str, layers: &[&str]) -> Vec<Finding> {
     }
     let is_layer = |path: &Path| path.len() == 1 && !layers.is_empty();
     let rank = |path: &Path| layers.iter().position(|layer| *layer == path[0]);
-    for (path, module) in modules.0.iter().filter(|(path, _)| is_layer(path) && rank(path).is_none()) {
+    for (path, module) in
+        modules.0.iter().filter(|(path, _)| is_layer(path) && rank(path).is_none() && path[0] != SIDECAR)
+    {
         findings.push(Finding::new(
             module.file,
             0,
@@ -99,6 +104,11 @@ fn check_crate(tree: &Tree, source: &str, layers: &[&str]) -> Vec<Finding> {
 
 /// Imports between siblings, each with the file and line of its first occurrence.
 type Edges<'a> = BTreeMap<(Path, Path), (&'a str, usize)>;
+
+fn sidecar_layer(module: &Path) -> Option<Path> {
+    let [folder, layer, ..] = &module[..] else { return None };
+    (folder == SIDECAR).then(|| vec![layer.clone()])
+}
 
 fn reaches(edges: &Edges<'_>, start: &Path, goal: &Path) -> bool {
     let (mut seen, mut open) = (BTreeSet::from([start]), vec![start]);
@@ -138,6 +148,12 @@ impl<'a> Modules<'a> {
         for (from, module) in &self.0 {
             for (path, line) in &module.paths {
                 let Some(to) = self.definer(from, path, 0) else { continue };
+                let (from, to) = match (sidecar_layer(from), sidecar_layer(&to)) {
+                    (Some(layer), None) => (layer, to[..to.len().min(1)].to_vec()),
+                    (None, Some(layer)) => (from[..from.len().min(1)].to_vec(), layer),
+                    (Some(upper), Some(lower)) if upper != lower => (upper, lower),
+                    _ => (from.clone(), to),
+                };
                 let shared = from.iter().zip(&to).take_while(|(a, b)| a == b).count();
                 if shared < from.len() && shared < to.len() {
                     edges.entry((from[..=shared].to_vec(), to[..=shared].to_vec())).or_insert((module.file, *line));

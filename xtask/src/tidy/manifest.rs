@@ -45,9 +45,9 @@ fn check_member(tree: &Tree, member: &Package, shared: &[Shared]) -> Vec<Finding
         if !sources.iter().any(|text| names_crate(text, &crate_name)) {
             findings.push(Finding::new(&path, line, format!("no source here uses `{name}`")));
         }
-        let is_ours = shared.iter().any(|entry| entry.is_ours && entry.name == name);
+        let is_ours = value.contains("path = ") || shared.iter().any(|entry| entry.is_ours && entry.name == name);
         // The macros use another major version of `syn` than the root manifest names.
-        if value.contains("features") && !is_ours && (folder, name) != ("crates/contracts-derive", "syn") {
+        if value.contains("features") && !is_ours && (folder, name) != ("crates/macros", "syn") {
             let problem =
                 format!("the features of `{name}` belong in the root manifest, so that every build is the same");
             findings.push(Finding::new(&path, line, problem));

@@ -54,9 +54,9 @@ impl Graph {
             let manifest = package["manifest_path"].as_str()?;
             let folder = manifest.strip_prefix(root).and_then(|path| path.strip_suffix("/Cargo.toml"));
             let folder = folder.filter(|_| members.contains(&id)).map(|folder| folder.trim_matches('/').to_owned());
-            let name = package["name"].as_str()?.to_owned();
+            let name = short(package["name"].as_str()?);
             let declared = package["dependencies"].as_array()?.iter();
-            let declared = declared.filter_map(|dependency| dependency["name"].as_str()).map(str::to_owned).collect();
+            let declared = declared.filter_map(|dependency| dependency["name"].as_str()).map(short).collect();
             packages.insert(id.to_owned(), Package { name, folder, declared, ..Package::default() });
         }
         for node in metadata["resolve"]["nodes"].as_array()? {
@@ -100,7 +100,12 @@ impl Graph {
 pub(super) fn built_into(package: &str) -> anyhow::Result<BTreeSet<String>> {
     let arguments = ["tree", "--package", package, "--edges", "normal", "--prefix", "none"];
     let lines = tree::output(&mut tree::cargo(&arguments))?;
-    Ok(lines.lines().filter_map(|line| line.split(' ').next()).map(str::to_owned).collect())
+    Ok(lines.lines().filter_map(|line| line.split(' ').next()).map(short).collect())
+}
+
+/// The rules name our packages without their common prefix.
+fn short(package: &str) -> String {
+    package.trim_start_matches("sagamesh-").to_owned()
 }
 
 fn kind_of(value: &Value) -> Kind {

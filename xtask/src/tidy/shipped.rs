@@ -8,7 +8,7 @@ use super::metadata::{Graph, Package};
 /// The server installers, and the crate that all commands of `meshctl` are built on.
 const NOT_IN_SIDECAR: [&str; 2] = ["testkit", "project"];
 
-/// Only `meshctl`, of all in `crates/`, may name a package of the shop, even as an optional dependency or for tests.
+/// Only `meshctl`, of all in `crates/`, may name a package of the shop, and `xtask/tests/builds.rs` holds it to its tests.
 pub(super) fn check_shop(graph: &Graph) -> Vec<Finding> {
     let is_of_shop = |package: &&Package| folder(package) == "events" || folder(package).starts_with("services/");
     let shop: BTreeSet<String> = graph.members().filter(is_of_shop).map(|package| package.name.clone()).collect();
@@ -16,7 +16,7 @@ pub(super) fn check_shop(graph: &Graph) -> Vec<Finding> {
     for package in graph.members().filter(|package| folder(package).starts_with("crates/") && package.name != "meshctl")
     {
         for name in package.declared.intersection(&shop) {
-            let problem = format!("`{name}` belongs to the shop: move the code that needs it to meshctl");
+            let problem = format!("`{name}` belongs to the shop: move the code that needs it to services/cli");
             findings.push(Finding::new(&format!("{}/Cargo.toml", folder(package)), 0, problem));
         }
     }
@@ -26,8 +26,9 @@ pub(super) fn check_shop(graph: &Graph) -> Vec<Finding> {
 /// `built_in` names the packages that the program `sidecar` is made of.
 pub(super) fn check_sidecar(built_in: &BTreeSet<String>) -> Vec<Finding> {
     let finding = |name| {
-        let problem =
-            format!("the sidecar must not bring {name} along: see `cargo tree -p sidecar -e normal -i {name}`");
+        let problem = format!(
+            "the sidecar must not bring {name} along: see `cargo tree -p sagamesh-sidecar -e normal -i {name}`"
+        );
         Finding::new("crates/sidecar/Cargo.toml", 0, problem)
     };
     NOT_IN_SIDECAR.into_iter().filter(|name| built_in.contains(*name)).map(finding).collect()
@@ -54,7 +55,7 @@ mod tests {
             ("meshctl", "crates/meshctl", "client events orders"),
             ("client", "crates/client", "project"),
             ("project", "crates/project", "orders serde"),
-            ("streams", "crates/streams", "events"),
+            ("streams", "crates/deploy", "events"),
         ];
         let packages = packages.map(|(name, folder, declared)| {
             let folder = Some(folder.to_owned());
@@ -64,7 +65,7 @@ mod tests {
             )
         });
         let found: Vec<String> = check_shop(&Graph(packages.into())).into_iter().map(|finding| finding.path).collect();
-        assert_eq!(found, ["crates/project/Cargo.toml", "crates/streams/Cargo.toml"]);
+        assert_eq!(found, ["crates/project/Cargo.toml", "crates/deploy/Cargo.toml"]);
     }
 
     #[test]

@@ -17,7 +17,8 @@ const IN_CODE: [(&str, &str); 6] = [
 ];
 
 /// In tests.
-const IN_TESTS: [(&str, &str); 1] = [("sleep(", "a test waits on a predicate or a signal, see `testkit::wait`")];
+const IN_TESTS: [(&str, &str); 1] =
+    [("sleep(", "a test waits on a predicate or a signal, see `sagamesh_testkit::wait`")];
 
 /// Anywhere, as a word of its own.
 const ANYWHERE: [(&str, &str); 8] = [

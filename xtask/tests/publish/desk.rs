@@ -7,8 +7,8 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use testkit::install::{self, HelmMajor};
-use testkit::{ChildProcess, Program, wait};
+use sagamesh_testkit::install::{self, HelmMajor};
+use sagamesh_testkit::{ChildProcess, Program, wait};
 use tokio::process::Command;
 
 use crate::{VERSION, crates};

@@ -40,7 +40,7 @@ async fn a_dry_run_a_wrong_tag_and_a_damaged_release_upload_nothing(desk: &Desk)
 
 #[tokio::test]
 async fn after_a_failure_in_each_registry_a_second_run_uploads_the_rest_and_a_third_nothing() {
-    let home = testkit::scratch::dir("publish").unwrap();
+    let home = sagamesh_testkit::scratch::dir("publish").unwrap();
     let desk = Desk::start(home.path()).await;
     a_dry_run_a_wrong_tag_and_a_damaged_release_upload_nothing(&desk).await;
 
@@ -77,7 +77,7 @@ async fn after_a_failure_in_each_registry_a_second_run_uploads_the_rest_and_a_th
     assert_eq!(*desk.crates.published.lock().unwrap(), Vec::from_iter((1..=7).map(|number| format!("part{number}"))));
     for processor in ["amd64", "arm64"] {
         let inspect =
-            format!("skopeo inspect --config --override-arch {processor} docker://$OCI/us/event-mesh/sidecar:$V");
+            format!("skopeo inspect --config --override-arch {processor} docker://$OCI/us/sagamesh/sidecar:$V");
         assert!(desk.run(&inspect).await.unwrap().contains(processor));
     }
 }

@@ -26,7 +26,7 @@ pub(super) async fn events(history: &History, nats: &jetstream::Context, read_mo
     let mut config: Value = serde_json::from_str(STREAM_CONFIG)?;
     config["deny_purge"] = false.into();
     for (action, request) in [("CREATE", config), ("PURGE", json!({ "seq": history.expired + 1 }))] {
-        let reply: Value = nats.request(format!("STREAM.{action}.{}", mesh::STREAM), &request).await?;
+        let reply: Value = nats.request(format!("STREAM.{action}.{}", sagamesh::STREAM), &request).await?;
         ensure!(reply["error"].is_null(), "cannot prepare the stream: {reply}");
     }
     for (done, events) in (0..).step_by(ROWS_AT_ONCE).zip(history.events.chunks(ROWS_AT_ONCE)) {
@@ -48,7 +48,7 @@ pub(super) async fn events(history: &History, nats: &jetstream::Context, read_mo
         inserted?;
         published?;
     }
-    let last = nats.get_stream(mesh::STREAM).await?.get_raw_message(history.events.len() as u64).await?;
+    let last = nats.get_stream(sagamesh::STREAM).await?.get_raw_message(history.events.len() as u64).await?;
     let checkpoint = sqlx::query("update observer.checkpoint set stream_sequence = $1, stored_at_ns = $2");
     let stored_at_ns = i64::try_from(last.time.unix_timestamp_nanos())?;
     checkpoint.bind(i64::try_from(last.sequence)?).bind(stored_at_ns).execute(read_model).await?;

@@ -69,7 +69,7 @@ async fn rows(
     .bind(Vec::from_iter(events().map(|(_, (_, flow, number))| history.flows[*flow].event_id(*number))))
     .bind(Vec::from_iter(events().map(|(_, (_, flow, _))| history.flows[*flow].id)))
     .bind(Vec::from_iter(events().map(|(_, (time, ..))| time.as_offset())))
-    .bind(stream.get_stream(mesh::STREAM).await?.cached_info().created)
+    .bind(stream.get_stream(sagamesh::STREAM).await?.cached_info().created)
     .execute(&mut database)
     .await?;
     let flows = || history.flows.iter();

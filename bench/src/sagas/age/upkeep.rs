@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use anyhow::ensure;
+use sagamesh_testkit::wait;
 use serde::{Deserialize, Serialize};
-use testkit::wait;
 
 use crate::sagas::databases::{BUSINESS, Databases};
 

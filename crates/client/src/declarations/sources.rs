@@ -9,9 +9,8 @@ use project::Project;
 use project::contracts::files::ContractFiles;
 use project::nats::Declaration;
 use project::permissions::{OPERATOR, deploy_user};
-use project::shop;
 
-use super::{Declarations, Installed, Submission, fall_back, files_of, running, store};
+use super::{Declarations, Installed, Submission, files_of, nothing_is_declared, running, store};
 use crate::broker::Broker;
 use crate::selection::Selection;
 use crate::target::Target;
@@ -114,7 +113,7 @@ impl Sources {
         self.project.as_ref().filter(|_| !(self.is_named && is_foreign))
     }
 
-    /// Selects the contracts: those of the project, else of the working directory, else of the mesh, else of the example shop.
+    /// Selects the contracts: those of the project, else of the working directory, else of the mesh.
     pub fn contracts(&self) -> anyhow::Result<Contracts> {
         let alone = |own| Ok(Contracts { own, others: Vec::new() });
         if let Some(project) = &self.project {
@@ -139,14 +138,14 @@ impl Sources {
             self.installed.is_empty(),
             "no contracts are installed in this mesh: run `meshctl streams apply` in each project"
         );
-        alone(vec![fall_back(shop::contracts)?])
+        Err(nothing_is_declared())
     }
 
     /// Streams, buckets, consumers and users.
     pub fn declaration(&self) -> anyhow::Result<Declaration> {
         let is_the_mesh = self.is_named && self.project().is_none() && !self.installed.is_empty();
         let local = if is_the_mesh { None } else { Submission::local(&[], self.project())? };
-        Ok(local.map_or_else(|| Submission::installed_or_shop(&self.installed), Ok)?.declaration)
+        Ok(local.map_or_else(|| Submission::installed(&self.installed), Ok)?.declaration)
     }
 }
 

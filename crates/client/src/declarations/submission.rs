@@ -7,9 +7,8 @@ use project::Project;
 use project::contracts::files::ContractFiles;
 use project::nats::{Declaration, STREAM_FILE};
 use project::permissions::bucket_owner;
-use project::shop;
 
-use super::{Installed, fall_back, files_of};
+use super::{Installed, files_of, nothing_is_declared};
 
 /// The owner of folders that belong to no project, unless `--owner` names one.
 const UNNAMED: &str = "unnamed";
@@ -39,18 +38,10 @@ impl Submission {
         }
     }
 
-    /// The fallback when nothing is declared locally: the installed declarations, else the shop's.
-    pub fn installed_or_shop(installed: &Installed) -> anyhow::Result<Self> {
-        if let Some((declaration, defaults)) = installed.joined() {
-            return Ok(Self { owner: None, declaration, defaults, contracts: Vec::new() });
-        }
-        let (declaration, contracts) = (fall_back(shop::declaration)?, shop::contracts()?);
-        Ok(Self {
-            owner: Some(contracts.name.clone()),
-            declaration,
-            defaults: BTreeSet::new(),
-            contracts: vec![contracts],
-        })
+    /// The installed declarations, which stand in when nothing is declared locally.
+    pub fn installed(installed: &Installed) -> anyhow::Result<Self> {
+        let (declaration, defaults) = installed.joined().ok_or_else(nothing_is_declared)?;
+        Ok(Self { owner: None, declaration, defaults, contracts: Vec::new() })
     }
 
     /// The submission of a `dev` run. It includes the project's contracts even when `folders` replace its NATS declarations.

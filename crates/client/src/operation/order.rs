@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use ::control::operation::{Action, ShowRequest, Start, StartRequest};
-use ::control::{Request, View};
 use clap::Args;
 use cli_base::clock;
 use cli_base::outcome::Outcome;
 use cli_base::output::say;
+use protocol::operation::{Action, ShowRequest, Start, StartRequest};
+use protocol::{Request, View};
 use uuid::Uuid;
 
 use super::{Operation, Work};

@@ -22,7 +22,7 @@ const EXPONENT_3: &str = "BHD IQD JOD KWD LYD OMR TND";
 ///
 /// # Examples
 /// ```
-/// use contracts::Currency;
+/// use sagamesh_contracts::Currency;
 ///
 /// assert_eq!(Currency::parse("JPY").unwrap().exponent(), Some(0));
 /// assert!(Currency::parse("QQQ").is_err() && Currency::well_formed("QQQ").is_ok());

@@ -1,6 +1,6 @@
 //! Tests the verdicts on flows that link, rest and reopen in a project that declares no flow, and the reading of queries.
 
-use replay::Services;
+use capture::Services;
 use sandbox::story;
 
 use super::*;

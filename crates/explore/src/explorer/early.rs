@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, HashSet};
 
-use replay::StoredEvent;
+use capture::StoredEvent;
 
 use super::standstills::{Point, Standstills};
 use super::waits::Stalls;

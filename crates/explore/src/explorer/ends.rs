@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use capture::Flow;
 use flows::graph::Reactions;
-use replay::Flow;
 use sandbox::judge::{Judged, Trial, names};
 
 use super::{Explorer, Halt, State};

@@ -5,9 +5,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use capture::{Flow, StoredEvent, state};
 use envelope::json::Json;
 use envelope::{Subject, headers, ids};
-use replay::{Flow, StoredEvent, state};
 use serde_json::{Value, json};
 use uuid::Uuid;
 use uuid::fmt::Hyphenated;

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
+use capture::{Services, StoredEvent};
 use envelope::json::Json;
-use replay::{Services, StoredEvent};
 use sandbox::rows::leaves;
 use uuid::Uuid;
 

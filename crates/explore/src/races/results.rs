@@ -1,7 +1,7 @@
 //! The result of running steps, and what the difference between such results says about a race. No I/O.
 
+use capture::StoredEvent;
 use envelope::json::Json;
-use replay::StoredEvent;
 use sandbox::rows::{Rows, Unstable};
 
 use crate::events::name_of;

@@ -3,8 +3,8 @@
 use std::collections::HashMap;
 use std::rc::Rc;
 
-use replay::StoredEvent;
-use replay::protocol::Request;
+use capture::StoredEvent;
+use capture::protocol::Request;
 
 use super::copy::Renaming;
 use super::pairs::{Pair, Rival};

@@ -1,8 +1,8 @@
 //! Runs the two steps of a pair from one snapshot: overlapped at each point that can matter, and in turn to compare with.
 
 use anyhow::Context;
+use capture::protocol::{REFUSED, Reply};
 use envelope::json::Json;
-use replay::protocol::{REFUSED, Reply};
 use sandbox::rows::{Rows, Unstable};
 
 use super::Tables;

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
+use capture::Flow;
 use cli_base::output::{Escaped, table};
 use indicatif::HumanCount;
-use replay::Flow;
 use serde::Serialize;
 use uuid::Uuid;
 

@@ -1,6 +1,6 @@
 //! Tests the readings of standstills, in a project that declares no steps.
 
-use replay::Flow;
+use capture::Flow;
 use sandbox::judge::Judge;
 use sandbox::story;
 

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use capture::{Flow, Services, StoredEvent};
 use envelope::headers;
-use nats_rules::KeyOrder;
-use replay::{Flow, Services, StoredEvent};
+use protocol::nats::KeyOrder;
 
 use super::super::events::{Ids, sample};
 use super::super::steps::{Action, History};

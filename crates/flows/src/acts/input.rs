@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use control::act::{Edit, Timer};
 use envelope::ids;
 use envelope::json::Json;
+use protocol::act::{Edit, Timer};
 use uuid::Uuid;
 
 /// The text that the tools show in place of a personal value.

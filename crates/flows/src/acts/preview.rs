@@ -1,6 +1,6 @@
 //! The wording of an act that is not applied yet.
 
-use control::act::{Action, Preview, PreviewedState};
+use protocol::act::{Action, Preview, PreviewedState};
 
 use crate::event::display_name;
 

@@ -2,8 +2,8 @@
 
 use std::fmt;
 
-use control::act::{Change, Done, NewValue, Record};
 use envelope::{Timestamp, ids};
+use protocol::act::{Change, Done, NewValue, Record};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use uuid::Uuid;

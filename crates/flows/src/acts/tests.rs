@@ -1,7 +1,7 @@
 //! Tests the parts of requests, and the wording of acts.
 
-use control::act::{Action, EVENT, Found, Preview, Record, Timer};
 use envelope::{Timestamp, ids};
+use protocol::act::{Action, EVENT, Found, Preview, Record, Timer};
 use serde_json::{Value, json};
 use uuid::Uuid;
 

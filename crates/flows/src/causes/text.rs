@@ -2,8 +2,8 @@
 
 use std::fmt;
 
-use control::explain::FAILED_AFTER_CLAIM;
-use terminal::{Escaped, seconds};
+use cli_base::text::{Escaped, seconds};
+use protocol::explain::FAILED_AFTER_CLAIM;
 
 use super::Cause;
 

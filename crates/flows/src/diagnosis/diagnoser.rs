@@ -3,9 +3,9 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use contracts::Roles;
-use contracts::catalogue::ServiceEntry;
-use control::explain::{Blocker, Delivered};
+use protocol::explain::{Blocker, Delivered};
+use sagamesh_contracts::Roles;
+use sagamesh_contracts::catalogue::ServiceEntry;
 use uuid::Uuid;
 
 use super::Cause;

@@ -3,8 +3,8 @@
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::fmt;
 
-use control::explain::Blocker;
 use envelope::ids;
+use protocol::explain::Blocker;
 use serde::Serialize;
 use uuid::Uuid;
 

@@ -2,8 +2,8 @@
 
 use std::collections::HashMap;
 
-use contracts::catalogue::ServiceEntry;
-use control::explain::Blocker;
+use protocol::explain::Blocker;
+use sagamesh_contracts::catalogue::ServiceEntry;
 use uuid::Uuid;
 
 use crate::evidence::Evidence;

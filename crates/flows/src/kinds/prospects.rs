@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use contracts::catalogue::ServiceEntry;
-use contracts::flow::Flow;
+use sagamesh_contracts::catalogue::ServiceEntry;
+use sagamesh_contracts::flow::Flow;
 
 use super::setbacks::events_of;
 use crate::graph::Graph;

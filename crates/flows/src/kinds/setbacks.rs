@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use contracts::Roles;
-use contracts::catalogue::ServiceEntry;
-use contracts::flow::{Flow, Step};
+use sagamesh_contracts::Roles;
+use sagamesh_contracts::catalogue::ServiceEntry;
+use sagamesh_contracts::flow::{Flow, Step};
 
 use crate::graph::Graph;
 

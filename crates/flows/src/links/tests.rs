@@ -1,7 +1,7 @@
 //! Tests the placement of events, from stories with one event a line.
 
-use contracts::flow::Flow;
 use envelope::{Timestamp, headers};
+use sagamesh_contracts::flow::Flow;
 
 use super::*;
 

@@ -1,7 +1,7 @@
 //! Previews the acts of one operation at their service, and applies exactly those.
 
-use control::act::APPLIES_AT_ONCE;
 use futures_util::future::{join_all, try_join_all};
+use protocol::act::APPLIES_AT_ONCE;
 use uuid::Uuid;
 
 use super::{PlannedAct, Services, Status, Target, Wish};

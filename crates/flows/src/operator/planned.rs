@@ -1,8 +1,8 @@
 //! One act on one flow, from its plan to its outcome.
 
-use control::act::{Act, Action, Applied, ApplyRequest, Preview};
-use control::holdup::{Holdups, HoldupsRequest};
 use jsonschema::Validator;
+use protocol::act::{Act, Action, Applied, ApplyRequest, Preview};
+use protocol::holdup::{Holdups, HoldupsRequest};
 use serde::Serialize;
 use serde_json::Value;
 use uuid::Uuid;

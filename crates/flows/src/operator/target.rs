@@ -1,7 +1,7 @@
 //! A flow to act on, as far as planning an act needs to know it.
 
-use control::act::{Act, Action, Timer};
 use envelope::{FlowContext, Metadata, ids};
+use protocol::act::{Act, Action, Timer};
 use uuid::Uuid;
 
 use crate::timeline::Timeline;

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use contracts::Roles;
-use control::act::{Action, Edit, ListRequest, Timer};
 use jsonschema::Validator;
+use protocol::act::{Action, Edit, ListRequest, Timer};
+use sagamesh_contracts::Roles;
 use uuid::Uuid;
 
 use super::{PlannedAct, Services, Target};

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use contracts::Roles;
-use control::explain::{ExplainReply, ExplainRequest};
+use protocol::explain::{ExplainReply, ExplainRequest};
+use sagamesh_contracts::Roles;
 
 use super::*;
 use crate::links::Links;
@@ -126,7 +126,7 @@ pub(super) fn all_handled(service: &str, request: &ExplainRequest) -> ExplainRep
     reply
 }
 
-pub(super) fn scheduled(event: &str, cause: u64, second: u64) -> control::explain::Scheduled {
+pub(super) fn scheduled(event: &str, cause: u64, second: u64) -> protocol::explain::Scheduled {
     let row = json!({
         "flow_id": ids::flow("o"), "key": "o", "event": event, "due_at": at(second),
         "caused_by": Uuid::from_u128(cause.into()), "emitter": "any/work@0",

@@ -3,8 +3,8 @@
 use std::sync::Mutex;
 
 use async_trait::async_trait;
-use control::Request;
-use control::act::{APPLIES_AT_ONCE, Timer};
+use protocol::Request;
+use protocol::act::{APPLIES_AT_ONCE, Timer};
 use serde_json::Value;
 
 use super::*;

@@ -4,7 +4,7 @@ use std::future::ready;
 use std::pin::pin;
 use std::task::{Context, Poll, Waker};
 
-use control::act::{Action, Preview};
+use protocol::act::{Action, Preview};
 use serde_json::Value;
 
 use super::desk::{kinds, roles};

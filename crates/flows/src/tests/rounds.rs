@@ -1,7 +1,7 @@
 //! Tests timelines that go on after an end, have several rounds, are linked to others, or have an operator's act.
 
-use contracts::Roles;
-use control::act;
+use protocol::act;
+use sagamesh_contracts::Roles;
 
 use super::desk::{kinds, order, roles, services};
 use super::*;

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use contracts::Roles;
-use control::explain::ExplainReply;
+use protocol::explain::ExplainReply;
+use sagamesh_contracts::Roles;
 
 use super::desk::{NOW, answered, kinds, order, roles, scheduled, services, survey};
 use super::*;

@@ -3,9 +3,9 @@
 use std::collections::{BTreeSet, HashSet};
 use std::fmt;
 
-use control::act;
+use cli_base::text::{Escaped, duration, table};
 use envelope::ids;
-use terminal::{Escaped, duration, table};
+use protocol::act;
 use uuid::Uuid;
 
 use super::{Timeline, TimelineEvent};

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
-use control::explain::{Blocker, OpenJoin, Scheduled};
 use envelope::Timestamp;
+use protocol::explain::{Blocker, OpenJoin, Scheduled};
 
 use super::outside::Outside;
 use super::wait::{Silent, Wait};

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use contracts::Roles;
-use control::explain::Scheduled;
+use protocol::explain::Scheduled;
+use sagamesh_contracts::Roles;
 use uuid::Uuid;
 
 use super::wait::{Route, Silent, Wait};

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
-use control::explain::{ExplainReply, ExplainRequest, OpenJoin, Scheduled};
 use envelope::{Timestamp, ids};
+use protocol::explain::{ExplainReply, ExplainRequest, OpenJoin, Scheduled};
 use uuid::Uuid;
 
 use super::Waits;

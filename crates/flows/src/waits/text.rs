@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use terminal::duration;
+use cli_base::text::duration;
 
 use super::wait::{Route, Silent, Wait};
 use crate::event::{any_of, any_of_service, display_name};

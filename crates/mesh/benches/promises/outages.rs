@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use mesh::clock::{Clock, System};
-use mesh::config::Config;
-use mesh::testing::Running;
-use testkit::{Direction, Postgres, PostgresOptions, Proxy, wait};
+use sagamesh::clock::{Clock, System};
+use sagamesh::config::Config;
+use sagamesh::testing::Running;
+use sagamesh_testkit::{Direction, Postgres, PostgresOptions, Proxy, wait};
 use tokio::time::{Instant, sleep};
 
 use crate::events;

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use mesh::clock::{Clock, System};
-use testkit::{NatsOptions, NatsUser};
+use sagamesh::clock::{Clock, System};
+use sagamesh_testkit::{NatsOptions, NatsUser};
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 

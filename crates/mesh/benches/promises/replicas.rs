@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use mesh::testing::{Running, message};
-use testkit::{Direction, wait};
+use sagamesh::testing::{Running, message};
+use sagamesh_testkit::{Direction, wait};
 use tokio::time::Instant;
 use uuid::Uuid;
 
@@ -78,7 +78,7 @@ pub(crate) async fn partition() -> Duration {
     for event in events(1..11) {
         world.publish(&message(&event, event.id).unwrap(), &event.id.to_string()).await;
     }
-    let stream = world.jetstream().await.get_stream_no_info(mesh::STREAM).await.unwrap();
+    let stream = world.jetstream().await.get_stream_no_info(sagamesh::STREAM).await.unwrap();
     let pulled = wait::until("the messages to be pulled", PATIENCE, || async {
         let pending = stream.consumer_info(SERVICE).await.unwrap().num_pending;
         if pending == 0 { Ok(()) } else { Err(pending) }

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use anyhow::Context;
 use async_nats::Client;
+use capture::erasure::{self, Answer, Call, Messages, Request, Search, Step};
 use futures_util::StreamExt;
-use replay::erasure::{self, Answer, Call, Messages, Request, Search, Step};
 use tokio_util::sync::CancellationToken;
 
 use crate::base::context::ServiceContext;
@@ -50,7 +50,7 @@ impl<E: Eraser> Erasures<E> {
         while let Some(request) = requests.next().await {
             let Some(inbox) = request.reply else { continue };
             let reply = self.context.links.bound(self.answer(&request.payload)).await;
-            let reply = reply.unwrap_or_else(|error| Answer::Error(control::errors::describe(&*error)));
+            let reply = reply.unwrap_or_else(|error| Answer::Error(protocol::errors::describe(&*error)));
             if let Err(error) = client.publish(inbox, serde_json::to_vec(&reply)?.into()).await {
                 tracing::warn!(%error, "an erasure could not be answered");
             }

@@ -5,7 +5,7 @@ use std::fmt::Display;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use control::status::{CheckReport, Report};
+use protocol::status::{CheckReport, Report};
 use tokio::time::Instant;
 
 use super::metrics;

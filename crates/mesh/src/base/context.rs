@@ -72,8 +72,8 @@ impl ServiceContext {
     pub fn new(name: &'static str, build: &'static str, clock: SharedClock) -> Arc<Self> {
         let instance = clock.draw_id();
         // Events and dead letters name their build, so the digest there tells a replay which code has run a flow.
-        let digest = std::env::var(replay::builds::DIGEST_VARIABLE).ok();
-        let build = digest.map_or(build, |digest| replay::builds::with_digest(build, &digest).leak());
+        let digest = std::env::var(capture::builds::DIGEST_VARIABLE).ok();
+        let build = digest.map_or(build, |digest| capture::builds::with_digest(build, &digest).leak());
         Arc::new(Self {
             name,
             build,
@@ -95,7 +95,7 @@ impl ServiceContext {
             is_database_plain: AtomicBool::new(false),
             awaits_program: AtomicBool::new(false),
             isolation: OnceLock::new(),
-            real_calls: std::env::var(replay::protocol::REAL_CALLS_VARIABLE).ok(),
+            real_calls: std::env::var(capture::protocol::REAL_CALLS_VARIABLE).ok(),
         })
     }
 

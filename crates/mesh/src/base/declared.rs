@@ -2,9 +2,9 @@
 
 use std::collections::{HashMap, HashSet};
 
-use contracts::Publishes;
 use envelope::Event;
 use jsonschema::Validator;
+use sagamesh_contracts::Publishes;
 use serde_json::Value;
 
 /// The compiled JSON Schema of one major version of an event.

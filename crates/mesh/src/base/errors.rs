@@ -1,6 +1,6 @@
 //! Errors shared by all layers, and error formatting.
 
-pub(crate) use control::errors::describe;
+pub(crate) use protocol::errors::describe;
 
 /// Start-up was refused although the configuration is valid: something external must be fixed first.
 #[derive(Debug, thiserror::Error)]

@@ -4,8 +4,8 @@ use std::collections::HashSet;
 use std::sync::{PoisonError, RwLock, RwLockReadGuard};
 use std::{fmt, io};
 
-use control::status::Rollback;
 use envelope::Timestamp;
+use protocol::status::Rollback;
 use tokio::sync::watch;
 use uuid::Uuid;
 

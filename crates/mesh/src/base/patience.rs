@@ -30,7 +30,7 @@ const fn is_patient() -> bool {
 
 /// The timeout of one run of a handler. A test can fire it early.
 #[derive(Debug, Clone)]
-#[cfg_attr(not(feature = "testing"), expect(unreachable_pub, reason = "`mesh::testing` exports it"))]
+#[cfg_attr(not(feature = "testing"), expect(unreachable_pub, reason = "`sagamesh::testing` exports it"))]
 pub struct HandlerTimeout {
     length: Duration,
     #[cfg(feature = "testing")]

@@ -6,8 +6,8 @@
 
 use std::sync::LazyLock;
 
+use capture::personal::{PersonalValues, Scope};
 use regex::Regex;
-use replay::personal::{PersonalValues, Scope};
 
 const REDACTED: &str = "[redacted]";
 /// Stands for a value that a log must not have.

@@ -116,7 +116,7 @@ fn start(info: &Info) -> Start {
 fn narrow(filter: &str, bucket: usize) -> Option<String> {
     let tokens = filter.split('.').filter(|token| *token != ">").chain(std::iter::repeat("*"));
     let subject = format!("{}.{bucket}", tokens.take(4).collect::<Vec<_>>().join("."));
-    nats_rules::covers(filter, &subject).then_some(subject)
+    protocol::nats::covers(filter, &subject).then_some(subject)
 }
 
 #[cfg(test)]

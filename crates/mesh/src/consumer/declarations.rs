@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use async_nats::jetstream::consumer::Config;
-use nats_rules::{DECLARATIONS_AGE_MAX, DeclaredSubscriber, KeyOrder, awaited_since, covers};
+use protocol::nats::{DECLARATIONS_AGE_MAX, DeclaredSubscriber, KeyOrder, awaited_since, covers};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
@@ -170,7 +170,7 @@ impl<I: Inbox> Reader<I> {
     }
 
     /// Tells the store which absent subscribers hold back their keys, and reports for how long they have.
-    async fn follow_key_order(&self, config: &nats_rules::Config, absent: &Registry<I::Context>) {
+    async fn follow_key_order(&self, config: &protocol::nats::Config, absent: &Registry<I::Context>) {
         let now = self.delivery.context.clock.now().as_offset();
         let awaited_since = |name| awaited_since(config, name, now);
         let mut awaited = Vec::new();

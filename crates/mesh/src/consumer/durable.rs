@@ -2,8 +2,8 @@
 
 use async_nats::jetstream::consumer::{Config, PullConsumer};
 use async_nats::jetstream::context::{ConsumerInfoError, ConsumerInfoErrorKind};
-use nats_rules::GRANT;
-use nats_rules::{KEY_ORDER, KeyOrder, covers};
+use protocol::nats::GRANT;
+use protocol::nats::{KEY_ORDER, KeyOrder, covers};
 
 use crate::delivery::{Inbox, Registry};
 use crate::nats::{Connection, STREAM};
@@ -58,7 +58,7 @@ pub(crate) async fn verify_at_start<I: Inbox>(
 }
 
 /// The configuration in the form that [`nats_rules`] reads.
-pub(super) fn as_json(config: &Config) -> nats_rules::Config {
+pub(super) fn as_json(config: &Config) -> protocol::nats::Config {
     serde_json::json!(config).as_object().cloned().unwrap_or_default()
 }
 
@@ -83,7 +83,7 @@ pub(super) fn filters(config: &Config) -> Vec<&str> {
 
 /// Lists the fields that differ from what the runtime relies on.
 fn differences<Context>(config: &Config, registry: &Registry<Context>) -> Vec<String> {
-    let violations = nats_rules::consumer(&as_json(config));
+    let violations = protocol::nats::consumer(&as_json(config));
     let mut found: Vec<String> = violations.into_iter().map(|violation| violation.why).collect();
     let filters = filters(config);
     let wanted =

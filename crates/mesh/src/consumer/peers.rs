@@ -55,7 +55,7 @@ impl Peers {
     }
 
     pub(super) fn are_needed(config: &Config) -> bool {
-        serde_json::json!(config).as_object().is_some_and(nats_rules::is_ordered_across_replicas)
+        serde_json::json!(config).as_object().is_some_and(protocol::nats::is_ordered_across_replicas)
     }
 
     /// Waits for the next announcement, which may be this replica's own. `None` when the client is gone.

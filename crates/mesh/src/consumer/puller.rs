@@ -94,7 +94,7 @@ pub(super) struct Puller {
     pub(super) peers: Option<Peers>,
     client: Client,
     jetstream: jetstream::Context,
-    api: nats_rules::Api,
+    api: protocol::nats::Api,
     /// The size and expiry of a request, within the consumer's limits, which a server may impose by default.
     batch: usize,
     max_bytes: usize,

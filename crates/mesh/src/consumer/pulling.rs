@@ -180,7 +180,7 @@ impl<I: Inbox> Consumer<I> {
         };
         if has_order_changed {
             self.finish_pull().await;
-            self.rebuild(&Trouble { reason: "reconfigured", detail: format!("{} has changed", nats_rules::ORDER) });
+            self.rebuild(&Trouble { reason: "reconfigured", detail: format!("{} has changed", protocol::nats::ORDER) });
         } else if waiting > 0 && is_expected && silent && self.wants_more() {
             let detail = format!("{waiting} messages are pending at the server, but none is arriving");
             self.rebuild(&Trouble { reason: "stalled", detail });

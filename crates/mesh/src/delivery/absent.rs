@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use envelope::{DecodeError, EventType};
 use futures_util::future::BoxFuture;
-use nats_rules::DeclaredSubscriber;
+use protocol::nats::DeclaredSubscriber;
 
 use super::registry::Declaration;
 use super::{ErasedSubscriber, Incoming, Outcome, Prepared, Registry};

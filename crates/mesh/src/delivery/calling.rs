@@ -109,7 +109,7 @@ impl<S: CallSubscriber> Prepared for PendingCall<S> {
     }
 }
 
-pub(super) fn stored_result<T: DeserializeOwned>(result: Option<&str>) -> Result<T, Failure> {
+pub(crate) fn stored_result<T: DeserializeOwned>(result: Option<&str>) -> Result<T, Failure> {
     // A dead letter prevented the call, but has since been removed. The next attempt makes the call.
     let result = result.ok_or_else(|| Failure::Conflict(anyhow!("the call has not been made yet")))?;
     serde_json::from_str(result)

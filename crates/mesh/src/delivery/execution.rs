@@ -14,8 +14,8 @@ use crate::base::patience::HandlerTimeout;
 use crate::base::uncounted::Uncounted;
 use crate::handler::failure::{Failure, Postponed};
 use crate::handler::kind::{Kind, Mode};
-use crate::handler::saga::remote::StateChanged;
 use crate::postgres::errors::{database_error, has_yielded};
+use crate::sidecar::handler::saga::StateChanged;
 
 /// The number of tries after a conflict over the same rows, before the attempt counts as failed.
 const CONFLICT_TRIES: u32 = 5;

@@ -33,7 +33,7 @@ pub(crate) enum AfterFailure {
 }
 
 impl Limits {
-    pub(super) fn of(options: Options) -> Option<Self> {
+    pub(crate) fn of(options: Options) -> Option<Self> {
         options.gives_up.then_some(Self { policy: options.policy, time: options.give_up_after })
     }
 
@@ -84,7 +84,7 @@ pub(crate) fn reason(failure: &Failure) -> String {
 pub(crate) fn result(error: &str) -> String {
     let line = error.replace(char::is_control, " ");
     let line = line[..line.floor_char_boundary(ERROR_BYTES_MAX)].trim();
-    replay::give_up::result(if line.is_empty() { "the call ended without an error message" } else { line }).to_string()
+    capture::give_up::result(if line.is_empty() { "the call ended without an error message" } else { line }).to_string()
 }
 
 #[cfg(test)]
@@ -125,7 +125,7 @@ mod tests {
 
     #[test]
     fn any_error_becomes_one_short_line() {
-        let stored = |error: &str| replay::give_up::error_in(&result(error)).unwrap();
+        let stored = |error: &str| capture::give_up::error_in(&result(error)).unwrap();
         assert_eq!(stored("a\0\"b\"\r\n"), "a \"b\"");
         assert_eq!(stored(&"€".repeat(100)), "€".repeat(66));
         assert!(!stored("\n").is_empty());

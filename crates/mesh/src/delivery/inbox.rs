@@ -5,8 +5,8 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
-use control::subscriber::Pause;
 use envelope::DecodeError;
+use protocol::subscriber::Pause;
 use tracing::Span;
 use uuid::Uuid;
 

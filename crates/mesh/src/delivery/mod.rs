@@ -4,7 +4,7 @@
 mod absent;
 pub(crate) mod attempts;
 pub(crate) mod batch;
-mod calling;
+pub(crate) mod calling;
 pub(crate) mod content;
 pub(crate) mod dead_letter;
 mod duplicates;
@@ -22,7 +22,6 @@ mod poison;
 pub(crate) mod queue;
 mod read_position;
 pub(crate) mod registry;
-pub(crate) mod remote;
 pub(crate) mod reporting;
 mod running;
 mod setting;

@@ -7,7 +7,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use control::subscriber::Pause;
+use protocol::subscriber::Pause;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 

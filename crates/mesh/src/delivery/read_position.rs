@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use control::gap::Gap;
 use envelope::Timestamp;
+use protocol::gap::Gap;
 use serde::{Deserialize, Serialize};
 
 use crate::nats::stream::{ConsumerPosition, StreamState};

@@ -5,9 +5,9 @@ use std::num::NonZeroUsize;
 use std::sync::Arc;
 use std::time::Duration;
 
-use contracts::Publishes;
 use envelope::{DecodeError, Event, EventType, decode_peeked};
 use futures_util::future::BoxFuture;
+use sagamesh_contracts::Publishes;
 use sqlx::PgPool;
 use tokio::sync::{Semaphore, oneshot};
 use tracing::Span;
@@ -22,12 +22,12 @@ use crate::handler::call::{Call, GaveUp};
 use crate::handler::failure::Failure;
 use crate::handler::kind::{Kind, Mode};
 use crate::handler::options::Options;
-use crate::handler::remote::RemoteSubscriber;
-use crate::handler::remote::library::Endpoint;
-use crate::handler::saga::remote::{Asked, ClaimedStep, Turn};
 use crate::handler::saga::table::Row;
 use crate::handler::subscriber::{BatchSubscriber, Handled, Policy, Received, Subscriber, no_reset_hook};
 use crate::handler::tx::Tx;
+use crate::sidecar::handler::RemoteSubscriber;
+use crate::sidecar::handler::library::Endpoint;
+use crate::sidecar::handler::saga::{Asked, ClaimedStep, Turn};
 
 /// The time allowed beyond a request itself, for counting it, storing its result, and the transaction that records it.
 const RECORD_WITHIN: Duration = Duration::from_secs(30);
@@ -68,13 +68,13 @@ pub(crate) struct Declaration {
     body_schema: fn() -> Option<serde_json::Value>,
     /// One for each request in flight, if the subscriber makes requests.
     permits: Option<Semaphore>,
-    pub(super) library: Option<LibraryRoute>,
+    pub(crate) library: Option<LibraryRoute>,
 }
 
 /// The way to a subscriber of a library.
 pub(crate) struct LibraryRoute {
-    pub(super) subscriber: Arc<RemoteSubscriber>,
-    pub(super) endpoint: Endpoint,
+    pub(crate) subscriber: Arc<RemoteSubscriber>,
+    pub(crate) endpoint: Endpoint,
     /// Present if it takes its deliveries in lists.
     pub(crate) gathering: Option<Gathering<Listed>>,
     /// Present if it is a pure step, whose answers the runtime commits.
@@ -83,7 +83,7 @@ pub(crate) struct LibraryRoute {
 
 impl Declaration {
     /// The declaration of a subscriber whose event has no Rust type.
-    pub(super) fn new(name: &'static str, kind: Kind, event: EventType, older_majors: Vec<u16>) -> Self {
+    pub(crate) fn new(name: &'static str, kind: Kind, event: EventType, older_majors: Vec<u16>) -> Self {
         let publishes = Publishes::UNSTATED;
         Self { name, kind, event, older_majors, publishes, body_schema: || None, permits: None, library: None }
     }
@@ -93,7 +93,7 @@ impl Declaration {
         Self { publishes, body_schema: E::body_schema, ..Self::new(name, kind, EventType::of::<E>(), older_majors) }
     }
 
-    pub(super) fn with_permits(self, concurrency: NonZeroUsize) -> Self {
+    pub(crate) fn with_permits(self, concurrency: NonZeroUsize) -> Self {
         Self { permits: Some(Semaphore::new(concurrency.get().min(Semaphore::MAX_PERMITS))), ..self }
     }
 }
@@ -465,7 +465,7 @@ impl Registry {
 }
 
 impl<Context> Registry<Context> {
-    pub(super) fn push(&mut self, subscriber: Arc<dyn ErasedSubscriber<Context>>) {
+    pub(crate) fn push(&mut self, subscriber: Arc<dyn ErasedSubscriber<Context>>) {
         self.subscribers.push(subscriber);
     }
 

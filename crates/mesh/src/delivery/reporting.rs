@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use control::heartbeat::Retrying;
 use envelope::Timestamp;
+use protocol::heartbeat::Retrying;
 use uuid::Uuid;
 
 use super::dead_letter::{DeadLetter, State};

@@ -2,7 +2,7 @@
 //!
 //! The store enforces the order, so no delivery may start under a setting that it does not have yet.
 
-use nats_rules::KeyOrder;
+use protocol::nats::KeyOrder;
 use tokio::sync::watch;
 
 /// The order as the durable consumer declares it.

@@ -4,8 +4,8 @@ use std::future::Future;
 use std::num::NonZeroUsize;
 use std::time::Duration;
 
-use contracts::Publishes;
 use envelope::Event;
+use sagamesh_contracts::Publishes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use sqlx::PgPool;
@@ -28,7 +28,7 @@ use super::tx::Tx;
 ///
 /// # Examples
 /// ```
-/// use mesh::{Call, CallSubscriber, Failure, Handled, Received, Tx};
+/// use sagamesh::{Call, CallSubscriber, Failure, Handled, Received, Tx};
 /// # #[derive(serde::Serialize, serde::Deserialize)]
 /// # struct TripRequested { trip: String }
 /// # impl envelope::Event for TripRequested {
@@ -58,7 +58,7 @@ use super::tx::Tx;
 /// ```
 #[diagnostic::on_unimplemented(
     message = "`{Self}` is not a call subscriber",
-    note = "pass the struct that `#[call]` defines, or implement `mesh::CallSubscriber`: an `Event`, an `Output`, a `NAME`, `async fn call` and `async fn record`"
+    note = "pass the struct that `#[call]` defines, or implement `sagamesh::CallSubscriber`: an `Event`, an `Output`, a `NAME`, `async fn call` and `async fn record`"
 )]
 pub trait CallSubscriber: Send + Sync + 'static {
     /// The event type that this subscriber consumes.

@@ -16,8 +16,6 @@ use uuid::{Builder, Uuid};
 
 use super::failure::Failure;
 use super::mesh::Mesh;
-use super::remote::effects::{Allowed, Answered, Effect};
-use super::remote::library::{Endpoint, JSON, Program, RemoteCron};
 use super::subscriber::Policy;
 use super::timer::{self, Progress};
 use super::tx::Tx;
@@ -25,6 +23,8 @@ use super::tx::untyped::UntypedEvent;
 use crate::base::context::ServiceContext;
 use crate::base::pending::Pending;
 use crate::outbox::PublishError;
+use crate::sidecar::handler::effects::{Allowed, Answered, Effect};
+use crate::sidecar::handler::library::{Endpoint, JSON, Program, RemoteCron};
 use schedule::{DueRuns, Schedule};
 
 /// How often a replica compares the schedule with the database's clock.

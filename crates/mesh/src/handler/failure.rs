@@ -18,7 +18,7 @@ use crate::postgres::errors::{database_error, is_cancelled, is_conflict, is_outa
 ///
 /// # Examples
 /// ```
-/// use mesh::{Failure, Handled, OrReject, Tx};
+/// use sagamesh::{Failure, Handled, OrReject, Tx};
 ///
 /// async fn reserve(tx: &mut Tx, seats: &str) -> Result<Handled, Failure> {
 ///     // A malformed number stays malformed: dead-letter the event.
@@ -96,7 +96,7 @@ impl Failure {
     /// ```
     /// use std::time::Duration;
     ///
-    /// let failure = mesh::Failure::retry_after(Duration::from_secs(30), "the provider answered 429");
+    /// let failure = sagamesh::Failure::retry_after(Duration::from_secs(30), "the provider answered 429");
     /// assert_eq!(failure.requested_delay(), Some(Duration::from_secs(30)));
     /// ```
     #[must_use]

@@ -19,7 +19,7 @@ use super::rate::Rate;
 ///
 /// # Examples
 /// ```
-/// use mesh::{ContextKey, Fairness, Rate};
+/// use sagamesh::{ContextKey, Fairness, Rate};
 ///
 /// const TENANT: ContextKey<String> = ContextKey::new("tenant");
 ///

@@ -23,7 +23,7 @@ use crate::nats::bucket::{Bucket, bucket_name};
 ///
 /// # Examples
 /// ```
-/// use mesh::{Failure, Handled, Kv, Lifetime, Received, Subscriber};
+/// use sagamesh::{Failure, Handled, Kv, Lifetime, Received, Subscriber};
 /// # #[derive(serde::Serialize, serde::Deserialize)]
 /// # struct TripRequested { trip: String }
 /// # impl envelope::Event for TripRequested {

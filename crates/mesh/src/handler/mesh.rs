@@ -15,7 +15,7 @@ use crate::base::lifecycle::Lifecycle;
 /// # Examples
 /// ```
 /// use axum::{Json, Router, extract::State, routing::get};
-/// use mesh::{Mesh, Service, http::Problem};
+/// use sagamesh::{Mesh, Service, http::Problem};
 ///
 /// async fn count(State(state): State<Mesh>) -> Result<Json<i64>, Problem> {
 ///     let bookings: i64 = sqlx::query_scalar("select count(*) from booking").fetch_one(state.pool()).await?;

@@ -11,7 +11,6 @@ pub(crate) mod kv;
 pub(crate) mod mesh;
 pub(crate) mod options;
 pub(crate) mod rate;
-pub(crate) mod remote;
 pub(crate) mod replayable;
 pub(crate) mod saga;
 pub(crate) mod subscriber;

@@ -13,7 +13,7 @@ use super::subscriber::{BatchSubscriber, Policy, Subscriber};
 /// To add an option, give it a field here, and read it with `subscriber.options()` where it decides. Then declare it:
 ///
 /// - In Rust, add an item to the trait, and copy it in a constructor below. The attribute of that trait is in
-///   `crates/contracts-derive`, and its table of arguments is in `lib.rs`.
+///   `crates/macros`, and its table of arguments is in `lib.rs`.
 /// - In `subscribers.toml`, add a key to `Table` in `crates/sidecar/src/subscribers.rs`, and parse it in `options` there.
 ///   `meshctl sync` passes on every key that a library describes. List the key in `docs/subscribers-toml.md` too.
 /// - In Python, add that key to `Options` in `_handlers.py`.

@@ -12,7 +12,7 @@ const CATCH_UP: Duration = Duration::from_millis(50);
 ///
 /// # Examples
 /// ```
-/// assert_eq!(mesh::Rate::per_minute(600).to_string(), "600/min");
+/// assert_eq!(sagamesh::Rate::per_minute(600).to_string(), "600/min");
 /// ```
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Rate {

@@ -1,8 +1,8 @@
 //! Optional hooks for exact replay: exporting the state that handlers read, and redoing requests and timer ticks.
 
+use capture::StoredEvent;
 use envelope::json::Json;
 use futures_util::future::BoxFuture;
-use replay::StoredEvent;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -16,7 +16,7 @@ use super::tx::Tx;
 /// capture. Register it with [`Service::replay`](crate::Service::replay).
 ///
 /// ```
-/// use mesh::{Replay, StoredEvent};
+/// use sagamesh::{Replay, StoredEvent};
 /// use sqlx::PgConnection;
 ///
 /// /// The handler writes the number of free seats that it saw into the booking's row.
@@ -91,13 +91,13 @@ impl<R: Replay> ErasedReplay for R {
     fn export<'a>(&'a self, db: &'a mut PgConnection, flow: &'a [StoredEvent]) -> Erased<'a, Option<Value>> {
         Box::pin(async move {
             let exported = Replay::export(self, db, flow).await?.map(|state| Json::of(&state)).transpose()?;
-            Ok(exported.as_ref().map(replay::state::from_json))
+            Ok(exported.as_ref().map(capture::state::from_json))
         })
     }
 
     fn import<'a>(&'a self, db: &'a mut PgConnection, state: Value) -> Erased<'a, ()> {
         Box::pin(async move {
-            let text = replay::state::to_json(&state).to_string();
+            let text = capture::state::to_json(&state).to_string();
             let state = serde_path_to_error::deserialize(&mut serde_json::Deserializer::from_str(&text))?;
             Replay::import(self, db, state).await
         })

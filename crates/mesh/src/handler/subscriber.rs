@@ -3,8 +3,8 @@
 use std::future::Future;
 use std::time::Duration;
 
-use contracts::Publishes;
 use envelope::{Event, Metadata};
+use sagamesh_contracts::Publishes;
 
 use super::failure::Failure;
 use super::fairness::Fairness;
@@ -20,7 +20,7 @@ use crate::base::backoff::Backoff;
 ///
 /// # Examples
 /// ```
-/// use mesh::{Failure, Handled, Received, Subscriber, Tx};
+/// use sagamesh::{Failure, Handled, Received, Subscriber, Tx};
 /// # #[derive(serde::Serialize, serde::Deserialize)]
 /// # struct TripRequested { trip: String }
 /// # impl envelope::Event for TripRequested {
@@ -44,7 +44,7 @@ use crate::base::backoff::Backoff;
 /// ```
 #[diagnostic::on_unimplemented(
     message = "`{Self}` is not a subscriber",
-    note = "implement `mesh::Subscriber`: an `Event`, a `NAME`, and `async fn handle`",
+    note = "implement `sagamesh::Subscriber`: an `Event`, a `NAME`, and `async fn handle`",
     note = "register a `#[call]` with `subscribe_call`, and a batch subscriber with `subscribe_batch`"
 )]
 pub trait Subscriber<Context: Send = Tx>: Send + Sync + 'static {
@@ -130,7 +130,7 @@ pub trait Subscriber<Context: Send = Tx>: Send + Sync + 'static {
 ///
 /// # Examples
 /// ```
-/// use mesh::{BatchSubscriber, Failure, Handled, Received, Tx};
+/// use sagamesh::{BatchSubscriber, Failure, Handled, Received, Tx};
 /// # #[derive(serde::Serialize, serde::Deserialize)]
 /// # struct TripRequested { trip: String }
 /// # impl envelope::Event for TripRequested {
@@ -154,7 +154,7 @@ pub trait Subscriber<Context: Send = Tx>: Send + Sync + 'static {
 /// ```
 #[diagnostic::on_unimplemented(
     message = "`{Self}` is not a batch subscriber",
-    note = "implement `mesh::BatchSubscriber`: an `Event`, a `NAME`, and `async fn handle`"
+    note = "implement `sagamesh::BatchSubscriber`: an `Event`, a `NAME`, and `async fn handle`"
 )]
 pub trait BatchSubscriber: Send + Sync + 'static {
     /// The event type that this subscriber consumes.
@@ -245,7 +245,7 @@ pub enum Handled {
 /// ```
 /// use std::time::Duration;
 ///
-/// use mesh::{Backoff, Policy};
+/// use sagamesh::{Backoff, Policy};
 ///
 /// let backoff = Backoff { first: Duration::from_secs(1), longest: Duration::from_secs(600) };
 /// let policy = Policy { attempts_max: 20, backoff, ..Policy::default() };

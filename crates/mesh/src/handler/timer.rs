@@ -4,7 +4,7 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
-use contracts::Publishes;
+use sagamesh_contracts::Publishes;
 use sqlx::PgPool;
 use tokio_util::sync::CancellationToken;
 
@@ -24,7 +24,7 @@ use crate::base::context::ServiceContext;
 /// Register a timer with [`Service::every`](crate::Service::every).
 ///
 /// ```
-/// use mesh::{Failure, Progress, Timer, Tx};
+/// use sagamesh::{Failure, Progress, Timer, Tx};
 ///
 /// struct ExpireHolds;
 ///

@@ -81,7 +81,7 @@ fn identifying_lines(headers: &HeaderMap) -> Vec<String> {
 mod tests {
     use std::collections::BTreeMap;
 
-    use replay::secrets::Secrets;
+    use capture::secrets::Secrets;
     use serde::Deserialize;
     use serde_json::Value;
 

@@ -17,8 +17,8 @@ use axum::http::{HeaderMap, StatusCode};
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use bytes::Bytes;
+use capture::secrets::Secrets;
 use envelope::FlowContext;
-use replay::secrets::Secrets;
 use sha2::{Digest, Sha256};
 use uuid::Uuid;
 

@@ -20,7 +20,6 @@ mod probe;
 mod problem;
 mod query;
 pub(crate) mod record;
-pub(crate) mod remote;
 mod reply;
 mod rerun;
 mod route;

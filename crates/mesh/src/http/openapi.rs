@@ -45,7 +45,7 @@ const PROBLEMS: [(u16, &str, &str); 9] = [
 /// #[openapi(paths(greeting))]
 /// struct Api;
 ///
-/// let document = mesh::http::openapi(Api::openapi(), None);
+/// let document = sagamesh::http::openapi(Api::openapi(), None);
 /// assert!(document["paths"]["/greetings/{id}"]["get"]["responses"]["404"].is_object());
 /// ```
 #[must_use]

@@ -25,8 +25,8 @@ use crate::{Publishes, Tx};
 ///
 /// # Examples
 /// ```
-/// use mesh::Tx;
-/// use mesh::http::{NoBody, Operation, Problem, Reply};
+/// use sagamesh::Tx;
+/// use sagamesh::http::{NoBody, Operation, Problem, Reply};
 /// # #[derive(serde::Serialize, serde::Deserialize)]
 /// # struct TripCancelled { trip: String }
 /// # impl envelope::Event for TripCancelled {
@@ -55,7 +55,7 @@ use crate::{Publishes, Tx};
 /// ```
 #[diagnostic::on_unimplemented(
     message = "`{Self}` is not an HTTP operation",
-    note = "pass the struct that `#[operation]` defines, or implement `mesh::http::Operation`: a `NAME`, a `Path`, a `Body`, and `async fn execute`"
+    note = "pass the struct that `#[operation]` defines, or implement `sagamesh::http::Operation`: a `NAME`, a `Path`, a `Body`, and `async fn execute`"
 )]
 pub trait Operation: Send + Sync + 'static {
     /// The operation's name, which is persistent: stored replies are looked up by it, and the ids of published events derive

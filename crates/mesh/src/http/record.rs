@@ -41,7 +41,7 @@ impl Record {
     }
 
     /// The body of the request that makes a library run it again.
-    pub(super) fn to_rerun(&self, context: &FlowContext, rerun: Uuid) -> serde_json::Result<String> {
+    pub(crate) fn to_rerun(&self, context: &FlowContext, rerun: Uuid) -> serde_json::Result<String> {
         #[derive(Serialize)]
         struct Rerun<'a> {
             path: &'a BTreeMap<String, String>,

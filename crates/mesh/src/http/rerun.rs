@@ -6,10 +6,10 @@ use anyhow::Context;
 use axum::Router;
 use axum::http::StatusCode;
 use axum::response::Response;
+use capture::StoredEvent;
 use envelope::FlowContext;
 use hyper::service::Service;
 use hyper_util::service::TowerToHyperService;
-use replay::StoredEvent;
 
 use super::Problem;
 use super::call::{Call, undo};

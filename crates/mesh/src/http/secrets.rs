@@ -4,9 +4,9 @@ use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use capture::secrets::{Secrets, redact};
+use capture::state;
 use envelope::json::Json;
-use replay::secrets::{Secrets, redact};
-use replay::state;
 use serde_json::Value;
 
 use super::operation::Operation;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use sqlx::PgPool;
 
 use crate::base::connections::{Connections, PoolUse};
-use crate::handler::remote::health::ProgramHealth;
+use crate::sidecar::handler::health::ProgramHealth;
 
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use nats_rules::Usage;
+use protocol::nats::Usage;
 use serde_json::Value;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;

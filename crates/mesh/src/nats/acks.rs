@@ -36,7 +36,7 @@ const HEAD_START: Duration = Duration::from_millis(250);
 #[derive(Debug)]
 pub(crate) struct AckConnection {
     client: Client,
-    api: nats_rules::Api,
+    api: protocol::nats::Api,
     is_ending: Arc<AtomicBool>,
 }
 

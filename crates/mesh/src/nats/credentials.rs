@@ -58,7 +58,7 @@ impl Credentials {
     pub fn read(path: &Path) -> Result<Self, CredentialsError> {
         let text = secret_file::read_file_or_variable(path)
             .map_err(|source| CredentialsError::Read { path: secret_file::shown(path).to_owned(), source })?;
-        if let Some((jwt, seed)) = nats_rules::jwt_and_seed(&text) {
+        if let Some((jwt, seed)) = protocol::nats::jwt_and_seed(&text) {
             let key = KeyPair::from_seed(seed).map_err(|source| CredentialsError::Seed(path.to_owned(), source))?;
             return Ok(Self(Login::Key { jwt: jwt.map(str::to_owned), key: Box::new(key) }));
         }
@@ -130,7 +130,7 @@ mod tests {
     use super::*;
 
     fn read(text: &str) -> Result<Credentials, CredentialsError> {
-        let folder = testkit::scratch::dir("credentials").unwrap();
+        let folder = sagamesh_testkit::scratch::dir("credentials").unwrap();
         let file = folder.path().join("login");
         std::fs::write(&file, text).unwrap();
         Credentials::read(&file)

@@ -64,10 +64,10 @@ impl BrokerEvents {
     }
 
     fn record_refusal(&self, error: &ServerError) {
-        if matches!(error, ServerError::Other(text) if text.contains(nats_rules::REPLY_PROBE)) {
+        if matches!(error, ServerError::Other(text) if text.contains(protocol::nats::REPLY_PROBE)) {
             return tracing::debug!(%error, "`meshctl doctor` has tried the permissions");
         }
-        tracing::error!(%error, remedy = nats_rules::GRANT, "the NATS server refused an operation");
+        tracing::error!(%error, remedy = protocol::nats::GRANT, "the NATS server refused an operation");
         if let ServerError::Other(text) = error
             && let Some(subject) = refused_publish(text)
         {

@@ -21,7 +21,7 @@ use std::time::Duration;
 
 use async_nats::jetstream::context::ContextBuilder;
 use async_nats::{Client, ConnectOptions, RequestErrorKind, ServerAddr, jetstream};
-use nats_rules::Api;
+use protocol::nats::Api;
 use tokio::sync::{Mutex, watch};
 
 use crate::base::clock::SharedClock;

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use envelope::{RawMessage, Timestamp};
-use nats_rules::{Config, duration, limit, retention, text};
+use protocol::nats::{Config, duration, limit, retention, text};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -169,7 +169,7 @@ impl Stream {
         while !unread.is_empty()
             && page.len() < most
             && let Some(message) = self.message(json!({ "seq": unread.start })).await?
-            && nats_rules::covers(filter, &message.raw.subject)
+            && protocol::nats::covers(filter, &message.raw.subject)
         {
             unread.start = message.sequence + 1;
             page.push(message);

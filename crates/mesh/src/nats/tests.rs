@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use testkit::nats::Operator;
-use testkit::{Direction, Nats, NatsCluster, NatsOptions, NatsUser, Proxy, wait};
+use sagamesh_testkit::nats::Operator;
+use sagamesh_testkit::{Direction, Nats, NatsCluster, NatsOptions, NatsUser, Proxy, wait};
 
 use super::*;
 
@@ -143,7 +143,7 @@ async fn a_service_that_may_not_ask_about_the_stream_is_alive_and_refused_once()
 async fn credentials_and_certificates_work_with_crlf_and_are_read_at_each_connect() {
     let operator = Operator::generate();
     let nats = Nats::start(operator.of(NatsOptions::new().mutual_tls()).unwrap()).await.unwrap();
-    let (files, directory) = (nats.tls_files().unwrap(), testkit::scratch::dir("crlf").unwrap());
+    let (files, directory) = (nats.tls_files().unwrap(), sagamesh_testkit::scratch::dir("crlf").unwrap());
     let saved = |name: &str, text: &str| {
         let path = directory.path().join(name);
         std::fs::write(&path, text.replace('\n', "\r\n")).unwrap();
@@ -203,7 +203,7 @@ fn a_list_of_servers_is_taken_apart() {
 async fn a_client_that_cannot_be_replaced_stays_in_use() {
     let operator = Operator::generate();
     let nats = Nats::start(operator.of(NatsOptions::new()).unwrap()).await.unwrap();
-    let directory = testkit::scratch::dir("creds").unwrap();
+    let directory = sagamesh_testkit::scratch::dir("creds").unwrap();
     let file = directory.path().join("nats.creds");
     std::fs::write(&file, operator.admit("orders").unwrap().0).unwrap();
     let orders =
@@ -335,7 +335,7 @@ async fn an_ack_connection_ends_when_its_node_is_partitioned() {
 async fn a_revoked_user_reconnects_with_new_credentials() {
     let operator = Operator::generate();
     let nats = Nats::start(operator.of(NatsOptions::new()).unwrap()).await.unwrap();
-    let directory = testkit::scratch::dir("creds").unwrap();
+    let directory = sagamesh_testkit::scratch::dir("creds").unwrap();
     let file = directory.path().join("nats.creds");
     let [(first, old), (second, new)] = ["orders", "orders"].map(|name| operator.admit(name).unwrap());
     std::fs::write(&file, first).unwrap();

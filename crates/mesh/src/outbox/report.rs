@@ -1,8 +1,8 @@
 //! Reads the state of the outbox for operators: backlog, leases and failed events.
 
-use control::explain::Unpublished;
-use control::outbox::{BackingOff, Dead, Group, Outbox};
 use envelope::ids;
+use protocol::explain::Unpublished;
+use protocol::outbox::{BackingOff, Dead, Group, Outbox};
 use sqlx::PgPool;
 
 use super::status;

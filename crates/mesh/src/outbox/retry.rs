@@ -1,7 +1,7 @@
 //! Returns rows whose publish attempts were exhausted to the outbox. They keep their `seq`, and so precede later rows of their
 //! keys.
 
-use control::outbox::RetryFilter;
+use protocol::outbox::RetryFilter;
 use sha2::{Digest, Sha256};
 use sqlx::{PgConnection, PgPool};
 use uuid::Uuid;

@@ -1,6 +1,6 @@
 //! Explains where an event is on its way to the stream, and what blocks it.
 
-use control::outbox::{Cause, Event, Explanation, Lease, Place, WhyRequest};
+use protocol::outbox::{Cause, Event, Explanation, Lease, Place, WhyRequest};
 use sqlx::{PgConnection, PgPool};
 use uuid::Uuid;
 

@@ -2,7 +2,7 @@
 
 use std::sync::LazyLock;
 
-use replay::protocol::SANDBOX_DATABASE_VARIABLE;
+use capture::protocol::SANDBOX_DATABASE_VARIABLE;
 use sqlx::PgConnection;
 use sqlx::postgres::PgConnectOptions;
 

@@ -12,10 +12,10 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use anyhow::anyhow;
-use control::act::{Change, Done, EMITTER, Edit, Found, Record, is_record};
+use capture::StoredEvent;
 use envelope::FlowContext;
 use ordering::recovery::{Handler, Missed};
-use replay::StoredEvent;
+use protocol::act::{Change, Done, EMITTER, Edit, Found, Record, is_record};
 use uuid::Uuid;
 
 use super::RecoveryError;

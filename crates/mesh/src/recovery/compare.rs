@@ -2,9 +2,9 @@
 
 use std::collections::HashMap;
 
-use control::act::EMITTER;
 use futures_util::future::try_join_all;
 use ordering::recovery::{Missed, redo};
+use protocol::act::EMITTER;
 use time::OffsetDateTime;
 
 use super::checkpoint::Checkpoint;

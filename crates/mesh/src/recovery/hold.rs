@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use replay::StoredEvent;
+use capture::StoredEvent;
 use uuid::Uuid;
 
 use super::RecoveryError;

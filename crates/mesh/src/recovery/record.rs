@@ -1,8 +1,8 @@
 //! Reads and writes the row of `mesh.history`. Every write names an incarnation, and has no effect on any other.
 
-use control::status::Rollback;
 use envelope::Timestamp;
 use ordering::recovery::Missed;
+use protocol::status::Rollback;
 use sqlx::{PgExecutor, PgPool};
 use time::OffsetDateTime;
 use uuid::Uuid;

@@ -4,10 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::anyhow;
+use capture::StoredEvent;
 use envelope::ids;
 use futures_util::future::BoxFuture;
 use ordering::recovery::{Missed, Rehearsed, Step, Work};
-use replay::StoredEvent;
 use tokio::sync::oneshot;
 use uuid::Uuid;
 
@@ -22,7 +22,6 @@ use crate::delivery::execution::isolated;
 use crate::delivery::{Delivery, Ended, ErasedSubscriber, Execution, Inbox, Incoming, Next, Prepared, Runs, Verdict};
 use crate::handler::failure::{Failure, Postponed};
 use crate::handler::kind::Kind;
-use crate::handler::remote::library::Program;
 use crate::handler::replayable::{ErasedReplay, Redo};
 use crate::handler::saga::table::{self, Row};
 use crate::handler::subscriber::Handled;
@@ -31,6 +30,7 @@ use crate::nats::stream::{Stream, StreamError};
 use crate::outbox::held::Diverged;
 use crate::outbox::schedule;
 use crate::postgres::errors::{database_error, is_outage};
+use crate::sidecar::handler::library::Program;
 use crate::store::postgres::dead_letter::Letter;
 use crate::store::postgres::{SqlInbox, give_up};
 

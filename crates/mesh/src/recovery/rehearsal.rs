@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
+use capture::StoredEvent;
 use ordering::recovery::Rehearsed;
-use replay::StoredEvent;
 
 use super::sent;
 use crate::base::context::ServiceContext;

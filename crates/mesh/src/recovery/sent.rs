@@ -1,7 +1,7 @@
 //! Records events from the stream in the database, as if its relay had published them.
 
+use capture::StoredEvent;
 use envelope::{Subject, headers};
-use replay::StoredEvent;
 use sqlx::PgConnection;
 use time::OffsetDateTime;
 

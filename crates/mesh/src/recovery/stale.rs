@@ -7,8 +7,8 @@
 
 use std::sync::Arc;
 
+use capture::StoredEvent;
 use envelope::{RawMessage, Timestamp, headers};
-use replay::StoredEvent;
 use time::OffsetDateTime;
 
 use super::hold::{self, Subject};

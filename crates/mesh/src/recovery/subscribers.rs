@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use envelope::RawMessage;
-use nats_rules::{DeclaredSubscriber, KeyOrder};
 use ordering::recovery::{Handler, Missed, Standing};
+use protocol::nats::{DeclaredSubscriber, KeyOrder};
 
 use crate::delivery::{ErasedSubscriber, Incoming, Registry};
 use crate::handler::kind::Kind;

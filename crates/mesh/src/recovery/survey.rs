@@ -3,9 +3,9 @@
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::ops::Range;
 
+use capture::StoredEvent;
 use futures_util::future::try_join_all;
 use ordering::recovery::{Lost, Missed, Standing};
-use replay::StoredEvent;
 use sqlx::PgPool;
 use time::OffsetDateTime;
 use uuid::Uuid;

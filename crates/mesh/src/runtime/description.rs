@@ -2,9 +2,9 @@
 
 use std::collections::HashSet;
 
-use contracts::catalogue::Action;
-use contracts::description::{ServiceDescription, SubscriberDescription};
-use contracts::{Flow, Offer, Publishes, Roles};
+use sagamesh_contracts::catalogue::Action;
+use sagamesh_contracts::description::{ServiceDescription, SubscriberDescription};
+use sagamesh_contracts::{Flow, Offer, Publishes, Roles};
 
 use crate::delivery::Registry;
 

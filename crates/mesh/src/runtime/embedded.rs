@@ -19,11 +19,11 @@ use crate::base::config::Config;
 use crate::base::context::ServiceContext;
 use crate::base::lifecycle::Lifecycle;
 use crate::base::metrics;
-use crate::handler::remote::RemoteSubscriber;
 use crate::handler::tx::publisher::Publisher;
 use crate::http::{self, ProbeReply};
 use crate::postgres::declaring::DeclaredEvents;
 use crate::postgres::{sandboxed, schema};
+use crate::sidecar::handler::RemoteSubscriber;
 
 /// The subcommands that `meshctl` and the chart run, other than `serve`.
 const SUBCOMMANDS: [&str; 4] = ["describe", "migrate", "check", "relay"];
@@ -36,7 +36,7 @@ const SUBCOMMANDS: [&str; 4] = ["describe", "migrate", "check", "relay"];
 /// # Examples
 /// ```
 /// use axum::Router;
-/// use mesh::{Service, config::Config};
+/// use sagamesh::{Service, config::Config};
 ///
 /// async fn serve(service: Service, pool: sqlx::PgPool, app: Router) -> anyhow::Result<()> {
 ///     let mesh = service.start(Config::from_env()?, &pool).await?;
@@ -183,7 +183,7 @@ impl Embedded {
     ///
     /// # Examples
     /// ```
-    /// async fn is_ready(mesh: &mesh::Embedded) -> bool {
+    /// async fn is_ready(mesh: &sagamesh::Embedded) -> bool {
     ///     mesh.probe("/readyz").await.status == 200
     /// }
     /// ```

@@ -20,7 +20,7 @@ use crate::store::kv::{DEAD, INBOX};
 ///
 /// # Examples
 /// ```
-/// use mesh::{Kv, Service, Subscriber};
+/// use sagamesh::{Kv, Service, Subscriber};
 ///
 /// async fn run(count_requests: impl Subscriber<Kv>) -> std::process::ExitCode {
 ///     Service::without_database("statistics", "1.0.0").bucket("trips").subscribe(count_requests).main().await

@@ -7,7 +7,6 @@ pub(crate) mod embedded;
 mod fields;
 mod kv_backend;
 pub(crate) mod kv_service;
-mod library;
 mod postgres_backend;
 mod saga;
 pub(crate) mod service;

@@ -14,9 +14,8 @@ use crate::admin::replay::{sandbox, tables};
 use crate::base::config::{CONNECTIONS_RESERVED, Config, DatabaseUrl, IDLE_IN_TRANSACTION, ProcessConfig, RelayMode};
 use crate::base::context::ServiceContext;
 use crate::base::errors::Refused;
-use crate::delivery::{Registry, remote};
+use crate::delivery::Registry;
 use crate::handler::mesh::Mesh;
-use crate::handler::remote::library::Program;
 use crate::handler::tx::{Database, ROUTE_PROBED, Worker};
 use crate::http;
 use crate::maintenance::janitor::{self, Janitor};
@@ -32,6 +31,8 @@ use crate::postgres::privileges::{self, Purpose};
 use crate::postgres::sessions::Sessions;
 use crate::postgres::{schema, stranded};
 use crate::recovery::Recovery;
+use crate::sidecar::delivery::readiness;
+use crate::sidecar::handler::library::Program;
 use crate::store::postgres::SqlInbox;
 use crate::store::postgres::dead_letter::Redriver;
 use crate::store::postgres::erasure::SqlEraser;
@@ -141,7 +142,7 @@ impl Backend for Service {
             janitor::check(config.retention, broker).await.map_err(|error| Refused(error.to_string()))?;
         }
         match &self.program_health {
-            Some(health) => remote::readiness::until_working(health, within).await,
+            Some(health) => readiness::until_working(health, within).await,
             None => Ok(()),
         }
     }
@@ -191,7 +192,7 @@ impl Backend for Service {
                 lifecycle.spawn_essential("hints", soft.clone().run_until_cancelled_owned(following));
             }
             self.timers.into_iter().for_each(|start| start(&mesh));
-            self.program_health.into_iter().for_each(|health| remote::readiness::watch(health, context, lifecycle));
+            self.program_health.into_iter().for_each(|health| readiness::watch(health, context, lifecycle));
         }
         let routes = if *role == Role::Relay { axum::Router::new() } else { self.routes };
         Parts {

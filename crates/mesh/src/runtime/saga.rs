@@ -2,7 +2,7 @@
 
 use std::marker::PhantomData;
 
-use contracts::description::SubscriberDescription;
+use sagamesh_contracts::description::SubscriberDescription;
 
 use super::fields;
 use super::service::Service;

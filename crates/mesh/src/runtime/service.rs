@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
-use contracts::{Contract, Flow, Publishes, publishes};
+use capture::secrets::Secrets;
 use futures_util::future::BoxFuture;
-use replay::secrets::Secrets;
+use sagamesh_contracts::{Contract, Flow, Publishes, publishes};
 use sqlx::migrate::Migrator;
 
 use super::description::{Declarations, describe};
@@ -26,16 +26,16 @@ use crate::handler::call::CallSubscriber;
 #[cfg(feature = "cron")]
 use crate::handler::cron::Cron;
 use crate::handler::mesh::Mesh;
-use crate::handler::remote::RemoteSubscriber;
-use crate::handler::remote::health::ProgramHealth;
 use crate::handler::replayable::{ErasedReplay, Replay};
 use crate::handler::saga::outline::SagaOutline;
 use crate::handler::subscriber::{BatchSubscriber, Subscriber};
 use crate::handler::timer::{self, Timer};
-use crate::http::remote::RemoteOperations;
 use crate::http::secrets::DeclaredSecrets;
 use crate::http::{self, Operation};
 use crate::postgres::declaring::DeclaredEvents;
+use crate::sidecar::handler::RemoteSubscriber;
+use crate::sidecar::handler::health::ProgramHealth;
+use crate::sidecar::http::RemoteOperations;
 use crate::store::postgres::SqlInbox;
 
 /// Starts a timer once the process runs.
@@ -48,7 +48,7 @@ pub(crate) type TimerStart = Box<dyn FnOnce(&Mesh) + Send + Sync>;
 /// use std::process::ExitCode;
 /// use std::time::Duration;
 ///
-/// use mesh::{Service, Subscriber, Timer, http::Operation};
+/// use sagamesh::{Service, Subscriber, Timer, http::Operation};
 /// use sqlx::migrate::Migrator;
 ///
 /// async fn run(migrations: Migrator, book: impl Subscriber, cancel: impl Operation, expire: impl Timer) -> ExitCode {
@@ -73,22 +73,22 @@ pub struct Service {
     pub(crate) clock: SharedClock,
     pub(super) declared: Declarations,
     pub(super) replay: Option<Arc<dyn ErasedReplay>>,
-    pub(super) sagas: Vec<SagaOutline>,
+    pub(crate) sagas: Vec<SagaOutline>,
     pub(super) tables: Vec<Table>,
     pub(crate) records_requests: bool,
     /// The personal fields of requests and captured tables.
     pub(super) personal: Vec<&'static str>,
     /// The secret fields of each operation's requests.
-    pub(super) secrets: HashMap<&'static str, DeclaredSecrets>,
+    pub(crate) secrets: HashMap<&'static str, DeclaredSecrets>,
     /// The events that a sidecar's program offers to operators.
     pub(super) remote_offers: Vec<RemoteOffer>,
     /// The operations with [`Operation::ONLY_PUBLISHES`].
-    pub(super) only_publishing: Vec<&'static str>,
+    pub(crate) only_publishing: Vec<&'static str>,
     timer_names: Vec<&'static str>,
     pub(super) has_external_consumer: bool,
-    pub(super) remote_operations: Option<RemoteOperations>,
+    pub(crate) remote_operations: Option<RemoteOperations>,
     /// Present in a sidecar that posts to its own program.
-    pub(super) program_health: Option<Arc<ProgramHealth>>,
+    pub(crate) program_health: Option<Arc<ProgramHealth>>,
     /// Present in a sidecar.
     pub(super) declared_events: Option<DeclaredEvents>,
 }
@@ -262,7 +262,7 @@ impl Service {
     }
 
     #[cfg(feature = "cron")]
-    pub(super) fn add_cron(&mut self, cron: Cron) {
+    pub(crate) fn add_cron(&mut self, cron: Cron) {
         let cron = Arc::new(cron);
         self.crons.push(Arc::clone(&cron));
         self.timers.push(Box::new(|mesh: &Mesh| cron.start(mesh)));

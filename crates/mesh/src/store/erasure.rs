@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use replay::erasure::{Messages, Order, Search};
+use capture::erasure::{Messages, Order, Search};
 use uuid::Uuid;
 
 /// A store that can find and erase personal data. Every method can be repeated.

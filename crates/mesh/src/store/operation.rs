@@ -1,8 +1,8 @@
 //! Limits and errors that both stores share for operations on dead letters.
 
-use control::act::TEXT_CHARS_MAX;
-use control::operation::{Action, StartRequest};
-use control::subscriber::{Pause, Resume};
+use protocol::act::TEXT_CHARS_MAX;
+use protocol::operation::{Action, StartRequest};
+use protocol::subscriber::{Pause, Resume};
 use uuid::Uuid;
 
 use crate::nats::bucket::KvError;

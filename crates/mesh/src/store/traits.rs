@@ -3,14 +3,14 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use control::dead::{Details, Filter, Page, Preview};
-use control::explain::{Blocked, Delivered};
-use control::gap::Acceptance;
-use control::history::{Entry, Subject};
-use control::operation::{Action, Overview, Progress, StartRequest};
-use control::rehearsal::Rehearsal;
-use control::subscriber::Resume;
-use nats_rules::KeyOrder;
+use protocol::dead::{Details, Filter, Page, Preview};
+use protocol::explain::{Blocked, Delivered};
+use protocol::gap::Acceptance;
+use protocol::history::{Entry, Subject};
+use protocol::nats::KeyOrder;
+use protocol::operation::{Action, Overview, Progress, StartRequest};
+use protocol::rehearsal::Rehearsal;
+use protocol::subscriber::Resume;
 use sqlx::PgPool;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;

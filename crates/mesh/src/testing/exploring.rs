@@ -10,7 +10,7 @@ use anyhow::Context;
 /// It builds the services. `meshctl` comes from the variable `MESHCTL`, or else from the `PATH`.
 ///
 /// ```no_run
-/// mesh::testing::explore(&["../../flows/cancelled.jsonl"]).unwrap();
+/// sagamesh::testing::explore(&["../../flows/cancelled.jsonl"]).unwrap();
 /// ```
 ///
 /// # Errors

@@ -140,8 +140,8 @@ impl Running {
 ///
 /// # Examples
 /// ```
-/// use mesh::testing::{TestBed, migrate};
-/// use mesh::{Service, Verdict};
+/// use sagamesh::testing::{TestBed, migrate};
+/// use sagamesh::{Service, Verdict};
 /// # #[derive(serde::Serialize, serde::Deserialize)]
 /// # struct TripRequested { trip: String }
 /// # impl envelope::Event for TripRequested {
@@ -189,9 +189,10 @@ impl TestBed {
     ///
     /// # Errors
     /// When PostgreSQL cannot be installed or started, or a migration fails.
-    pub async fn start(service: Service) -> anyhow::Result<(testkit::TestDatabase, Self)> {
+    pub async fn start(service: Service) -> anyhow::Result<(sagamesh_testkit::TestDatabase, Self)> {
         let migrated = &service;
-        let database = testkit::database(service.name, |url| async move { migrate(migrated, &url).await }).await?;
+        let database =
+            sagamesh_testkit::database(service.name, |url| async move { migrate(migrated, &url).await }).await?;
         let bed = Self::new(service, database.pool().clone());
         Ok((database, bed))
     }
@@ -280,7 +281,7 @@ impl TestBed {
         let is_missing = select.fetch_one(self.pool()).await.unwrap_or(false);
         anyhow::ensure!(
             !is_missing,
-            "the database lacks the schema mesh: call `mesh::testing::migrate`, or use `TestBed::start`"
+            "the database lacks the schema mesh: call `sagamesh::testing::migrate`, or use `TestBed::start`"
         );
         Ok(())
     }

@@ -4,9 +4,9 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::Context;
+use capture::protocol::{Reply, Request};
+use capture::{FlowReport, Options, Sandbox, Services, StoredEvent};
 use envelope::RawMessage;
-use replay::protocol::{Reply, Request};
-use replay::{FlowReport, Options, Sandbox, Services, StoredEvent};
 
 use super::TestBed;
 
@@ -15,7 +15,7 @@ impl TestBed {
     /// does, without a broker. The events of the other services come from the file.
     ///
     /// ```no_run
-    /// # async fn test(bed: mesh::testing::TestBed) -> anyhow::Result<()> {
+    /// # async fn test(bed: sagamesh::testing::TestBed) -> anyhow::Result<()> {
     /// bed.replay("tests/flows/out_of_stock.jsonl").await?;
     /// # Ok(())
     /// # }
@@ -27,13 +27,13 @@ impl TestBed {
         let file = file.as_ref();
         let opened = std::fs::File::open(file).with_context(|| format!("{} cannot be read", file.display()))?;
         let capture =
-            replay::file::read_from(envelope::text::reader(opened)).with_context(|| file.display().to_string())?;
+            capture::file::read_from(envelope::text::reader(opened)).with_context(|| file.display().to_string())?;
         let services = Services::from([(self.mesh.context().name.to_owned(), Some(self.replayer.description()))]);
         let mut sandbox = OneService { bed: self, services, injected: Vec::new(), read: Vec::new(), stored: 0 };
         // Events that the test published earlier are not part of the replay.
         sandbox.collect(false).await?;
         for flow in &capture.flows {
-            let replayed = replay::run(&mut sandbox, flow, &Options::default()).await;
+            let replayed = capture::run(&mut sandbox, flow, &Options::default()).await;
             let replayed = replayed.map_err(|error| anyhow::anyhow!("{}: {error}", file.display()))?;
             let report = FlowReport::new(flow, capture.header.as_ref(), &replayed, &sandbox.services);
             anyhow::ensure!(report.same, "{}: {report}", file.display());

@@ -3,10 +3,10 @@
 use std::sync::atomic::Ordering;
 
 use reqwest::StatusCode;
+use sagamesh_testkit::{Direction, Proxy, wait};
 use serde_json::json;
 use sqlx::PgPool;
 use sqlx::postgres::PgPoolOptions;
-use testkit::{Direction, Proxy, wait};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 

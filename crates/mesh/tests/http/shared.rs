@@ -4,8 +4,8 @@ use std::collections::HashSet;
 
 use futures_util::future::join_all;
 use reqwest::{RequestBuilder, StatusCode};
+use sagamesh_testkit::wait;
 use serde_json::{Value, json};
-use testkit::wait;
 
 use crate::shop::{PATIENCE, Shop};
 

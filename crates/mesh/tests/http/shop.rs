@@ -9,17 +9,17 @@ use std::time::Duration;
 use axum::Router;
 use axum::routing::get;
 use envelope::Event;
-use mesh::http::{NoBody, Operation, Path, Problem, Reply, RequestHead, post, put};
-use mesh::prelude::{ContextKey, FlowContext};
-use mesh::testing::TestBed;
-use mesh::{Mesh, Service, Tx};
 use reqwest::{Client, RequestBuilder, StatusCode};
+use sagamesh::http::{NoBody, Operation, Path, Problem, Reply, RequestHead, post, put};
+use sagamesh::prelude::{ContextKey, FlowContext};
+use sagamesh::testing::TestBed;
+use sagamesh::{Mesh, Service, Tx};
+use sagamesh_testkit::{TestDatabase, wait};
 use secrecy::{ExposeSecret, SecretString};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use sqlx::migrate::{Migration, MigrationType, Migrator};
 use sqlx::{PgPool, SqlSafeStr};
-use testkit::{TestDatabase, wait};
 use tokio::net::TcpListener;
 use tokio::sync::{Notify, Semaphore};
 use uuid::Uuid;
@@ -82,7 +82,7 @@ impl Operation for Add {
 }
 
 /// Adds for a tenant and a user, if the request names them. Its body has secrets, and so has its reply for the tally `vault`.
-#[mesh::operation("sign-up", shares_transactions = true, secret = ["answer"], context = tenant, user = user)]
+#[sagamesh::operation("sign-up", shares_transactions = true, secret = ["answer"], context = tenant, user = user)]
 async fn sign_up(tx: &mut Tx, Path(name): Path<String>, body: Account) -> Result<Reply, Problem> {
     let reply =
         add(tx, &name, body.doors.values().flatten().map(|door| i64::from(door.pin.expose_secret().len() == 6)).sum())
@@ -138,7 +138,7 @@ impl Operation for AddDeferred {
         match tx.defer("update tally set value = value + $2 where name = $1").bind(name).bind(body.amount).rows(1).await
         {
             Ok(()) => Ok(Reply::accepted(&"added")),
-            Err(mesh::DeferError::Rows { .. }) => Err(Problem::not_found("no such tally")),
+            Err(sagamesh::DeferError::Rows { .. }) => Err(Problem::not_found("no such tally")),
             Err(error) => Err(error.into()),
         }
     }
@@ -308,8 +308,8 @@ impl Shop {
 
 /// The database of a shop.
 pub(crate) async fn database() -> TestDatabase {
-    let prepare = |url: String| async move { mesh::testing::migrate(&service(Router::new()), &url).await };
-    testkit::database("shop", prepare).await.unwrap()
+    let prepare = |url: String| async move { sagamesh::testing::migrate(&service(Router::new()), &url).await };
+    sagamesh_testkit::database("shop", prepare).await.unwrap()
 }
 
 fn routes(gate: &Arc<Gate>, runs: &Arc<AtomicU32>) -> Router<Mesh> {

@@ -1,8 +1,8 @@
 //! Tests error responses (problem details), request limits and HTTP metrics.
 
 use reqwest::StatusCode;
+use sagamesh_testkit::wait;
 use serde_json::json;
-use testkit::wait;
 
 use crate::shop::{PATIENCE, Shop, problem};
 

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use mesh::ServiceContext;
-use mesh::clock::System;
-use mesh::telemetry::{LogFormat, Telemetry};
+use sagamesh::ServiceContext;
+use sagamesh::clock::System;
+use sagamesh::telemetry::{LogFormat, Telemetry};
 
 use crate::shop::{Shop, TallyChanged};
 

@@ -1,8 +1,8 @@
 //! An operator publishes an offered event, fires or cancels a scheduled one, and corrects a saga's state.
 
-use control::act::{Action, Done, Record};
 use futures_util::future::join_all;
-use mesh::testing::TestBed;
+use protocol::act::{Action, Done, Record};
+use sagamesh::testing::TestBed;
 use serde_json::{Value, json};
 use uuid::Uuid;
 

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use mesh::clock::{Clock, System};
-use mesh::config::RelayMode;
-use mesh::testing::Running;
-use testkit::wait;
+use sagamesh::clock::{Clock, System};
+use sagamesh::config::RelayMode;
+use sagamesh::testing::Running;
+use sagamesh_testkit::wait;
 
 use crate::probe::service;
 use crate::world::{PATIENCE, World};

@@ -1,7 +1,7 @@
 //! Calls to external systems run outside transactions, are counted and limited, and are not repeated once they have a result.
 
-use mesh::testing::{TestBed, message};
-use mesh::{Received, Verdict};
+use sagamesh::testing::{TestBed, message};
+use sagamesh::{Received, Verdict};
 use uuid::Uuid;
 
 use crate::fixtures::ask::{Ask, HELD, REJECTED, TROUBLED};
@@ -121,7 +121,7 @@ async fn a_replay_without_a_captured_result_makes_no_call() {
         "specversion": "1.0", "id": id, "source": "urn:mesh:probe", "type": "probe.opened.v1", "subject": id,
         "time": "2026-01-31T09:30:00.000Z", "data": { "id": id, "n": 0 },
     });
-    let folder = testkit::scratch::dir("calls").unwrap();
+    let folder = sagamesh_testkit::scratch::dir("calls").unwrap();
     std::fs::write(folder.path().join("flow.jsonl"), format!("{line}\n")).unwrap();
     let bed = TestBed::new(service().subscribe_call(ask.clone()), database.pool().clone());
     let report = bed.replay(folder.path().join("flow.jsonl")).await.unwrap_err().to_string();

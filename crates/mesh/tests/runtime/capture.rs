@@ -2,17 +2,17 @@
 
 mod as_found;
 
+use capture::protocol::{CaptureReply, CaptureRequest};
+use capture::secrets::Secrets;
+use capture::{Flow, Header, Pseudonyms, file};
 use envelope::RawMessage;
-use mesh::clock::{Clock, System};
-use mesh::prelude::*;
-use mesh::testing::TestBed;
-use mesh::{StoredEvent, Table};
-use replay::protocol::{CaptureReply, CaptureRequest};
-use replay::secrets::Secrets;
-use replay::{Flow, Header, Pseudonyms, file};
+use sagamesh::clock::{Clock, System};
+use sagamesh::prelude::*;
+use sagamesh::testing::TestBed;
+use sagamesh::{StoredEvent, Table};
+use sagamesh_testkit::wait;
 use serde_json::{Value, json};
 use sqlx::PgConnection;
-use testkit::wait;
 use uuid::Uuid;
 
 use crate::fixtures::tenant::{Open, open};
@@ -36,17 +36,17 @@ pub(crate) async fn capture(world: &World, id: Uuid, expired: usize) -> Flow {
     let CaptureReply { subscribers, mut flows, .. } = serde_json::from_slice(&reply).unwrap();
     let (part, flow) = (flows.remove(0), Flow { id, events, ..Flow::default() });
     assert_eq!(part.state_error, None);
-    let turns = replay::turns(&flow, SERVICE, &subscribers, &part);
-    let state = replay::silent::placed_state(&flow, SERVICE, &subscribers, &part);
+    let turns = capture::turns(&flow, SERVICE, &subscribers, &part);
+    let state = capture::silent::placed_state(&flow, SERVICE, &subscribers, &part);
     let deliveries =
-        part.deliveries.into_iter().map(|(it, _)| it).filter(|it| it.ending != replay::Ending::Handled).collect();
+        part.deliveries.into_iter().map(|(it, _)| it).filter(|it| it.ending != capture::Ending::Handled).collect();
     Flow { states: state.map(|state| (SERVICE.to_owned(), state)).into_iter().collect(), deliveries, turns, ..flow }
 }
 
 pub(crate) async fn replay_on(bed: &TestBed, flow: &Flow) -> anyhow::Result<()> {
     let (selection, pseudonyms, gaps, mut counts) = Default::default();
     let builds = [(SERVICE.to_owned(), "test".to_owned())].into();
-    let folder = testkit::scratch::dir("capture")?;
+    let folder = sagamesh_testkit::scratch::dir("capture")?;
     let mut out = std::fs::File::create(folder.path().join("flow.jsonl"))?;
     file::write_header(&mut out, &Header { time: System.now(), selection, builds, pseudonyms, gaps })?;
     file::write_flow(&mut out, flow, &mut counts)?;
@@ -98,7 +98,7 @@ fn hotel() -> Service {
 /// The rate of a stay's room, as the handler wrote it into `cents_seen`.
 struct RateSeen;
 
-impl mesh::Replay for RateSeen {
+impl sagamesh::Replay for RateSeen {
     type State = (String, i32);
 
     async fn export(&self, db: &mut PgConnection, flow: &[StoredEvent]) -> anyhow::Result<Option<Self::State>> {
@@ -147,7 +147,7 @@ async fn a_request_runs_again_with_pseudonyms_on_the_rows_that_it_names() {
     Secrets::default().apply(&mut flow, &pseudonyms);
     assert_ne!(api_key(&flow), real_key);
     pseudonyms.apply(&mut flow).unwrap();
-    let state = replay::state::to_json(&flow.states[SERVICE]).to_string();
+    let state = capture::state::to_json(&flow.states[SERVICE]).to_string();
     let has = ["Hypatia", "attic", "90.000000000000000000001", "mesh.as_of", "hush", "68757368"]
         .map(|text| state.contains(text));
     assert_eq!(has, [false, false, true, true, false, false], "{state}");

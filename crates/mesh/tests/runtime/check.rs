@@ -1,9 +1,9 @@
 //! `check`, which `helm test` runs, reports whether a service could start, and if not, why.
 
-use mesh::Service;
-use mesh::config::Config;
-use mesh::testing::Running;
-use testkit::{NatsOptions, NatsUser};
+use sagamesh::Service;
+use sagamesh::config::Config;
+use sagamesh::testing::Running;
+use sagamesh_testkit::{NatsOptions, NatsUser};
 
 use crate::probe::{AnswerOpened, SERVICE, service};
 use crate::world::{World, count};
@@ -23,14 +23,14 @@ async fn check_fails_without_tables_or_a_consumer() {
     let world = World::start().await;
     Running::check(&answering(), &world.config()).await.unwrap();
 
-    let empty = testkit::database("empty", |_| async { Ok::<_, sqlx::Error>(()) }).await.unwrap();
+    let empty = sagamesh_testkit::database("empty", |_| async { Ok::<_, sqlx::Error>(()) }).await.unwrap();
     let mut config = world.config();
     config.database_url = empty.url().parse().unwrap();
     let tables = refusal(&config).await;
     assert!(tables.contains("run `probe migrate` first"), "{tables}");
     assert_eq!(count(empty.pool(), "select count(*) from pg_namespace where nspname = 'mesh'").await, 0, "it migrated");
 
-    world.jetstream().await.get_stream(mesh::STREAM).await.unwrap().delete_consumer(SERVICE).await.unwrap();
+    world.jetstream().await.get_stream(sagamesh::STREAM).await.unwrap().delete_consumer(SERVICE).await.unwrap();
     let consumer = refusal(&world.config()).await;
     assert!(consumer.contains("durable consumer `probe` on stream EVT does not exist"), "{consumer}");
 }

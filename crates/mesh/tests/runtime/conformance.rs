@@ -4,9 +4,9 @@ mod broken;
 
 use std::sync::Arc;
 
-use mesh::testing::{ConformanceError, Declared, Rule, TestBed, conformance};
-use mesh::{BatchSubscriber, Service, Subscriber};
-use testkit::TestDatabase;
+use sagamesh::testing::{ConformanceError, Declared, Rule, TestBed, conformance};
+use sagamesh::{BatchSubscriber, Service, Subscriber};
+use sagamesh_testkit::TestDatabase;
 use uuid::Uuid;
 
 use crate::probe::{AnswerOpened, Opened, service};

@@ -1,8 +1,8 @@
 //! Every event of a flow inherits the context of its request.
 
-use mesh::prelude::*;
-use mesh::testing::TestBed;
-use mesh::{DeadReason, Verdict};
+use sagamesh::prelude::*;
+use sagamesh::testing::TestBed;
+use sagamesh::{DeadReason, Verdict};
 use serde_json::json;
 use uuid::Uuid;
 
@@ -108,7 +108,7 @@ async fn a_replay_gives_the_request_and_its_handlers_their_context() {
         })
     };
     let answered = line(envelope::ids::derive(root, "probe/note", 0), "answered", "probe/note@0", Some(root));
-    let folder = testkit::scratch::dir("context").unwrap();
+    let folder = sagamesh_testkit::scratch::dir("context").unwrap();
     let file = folder.path().join("flow.jsonl");
     std::fs::write(&file, format!("{}\n{answered}\n", line(root, "opened", "probe/open@0", None))).unwrap();
     let bed = TestBed::new(noting(), database.pool().clone());

@@ -1,8 +1,8 @@
 //! A replica that can crash at any point, like a process on SIGKILL.
 
-use mesh::config::{Config, ProcessConfig};
-use mesh::testing::{Running, RunningKv};
-use mesh::{KvService, Service};
+use sagamesh::config::{Config, ProcessConfig};
+use sagamesh::testing::{Running, RunningKv};
+use sagamesh::{KvService, Service};
 use tokio::runtime::{Builder, Runtime};
 use tokio::task::spawn_blocking;
 

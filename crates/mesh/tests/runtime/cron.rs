@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use mesh::testing::{Running, TestBed};
+use sagamesh::testing::{Running, TestBed};
 
 use crate::fixtures::schedules::{Struck, striking, struck};
 use crate::probe::service;
@@ -15,7 +15,7 @@ async fn runs(pool: &sqlx::PgPool, pattern: &str, from: &str, hours: u32) -> Vec
     runs_of(striking(pattern), pool, from, hours).await
 }
 
-async fn runs_of(service: mesh::Service, pool: &sqlx::PgPool, from: &str, hours: u32) -> Vec<String> {
+async fn runs_of(service: sagamesh::Service, pool: &sqlx::PgPool, from: &str, hours: u32) -> Vec<String> {
     let bed = TestBed::new(service, pool.clone());
     bed.set_time(format!("2027-{from}:00.000Z").parse().unwrap());
     bed.advance(HOUR * hours).await.unwrap();

@@ -1,8 +1,8 @@
 //! Database settings made by others are respected, do not affect a service, or make it refuse to start.
 
-use mesh::testing::{Running, TestBed};
-use mesh::{Failure, Handled, Policy, Progress, Received, Subscriber, Timer, Tx};
-use testkit::{Postgres, PostgresOptions};
+use sagamesh::testing::{Running, TestBed};
+use sagamesh::{Failure, Handled, Policy, Progress, Received, Subscriber, Timer, Tx};
+use sagamesh_testkit::{Postgres, PostgresOptions};
 
 use crate::fixtures::rows::sent;
 use crate::probe::{Opened, SERVICE, opened, service};

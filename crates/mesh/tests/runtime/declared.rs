@@ -2,15 +2,15 @@
 
 use std::time::Duration;
 
-use mesh::prelude::*;
-use mesh::testing::TestBed;
+use sagamesh::prelude::*;
+use sagamesh::testing::TestBed;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::probe::{Opened, opened, service};
 use crate::world::{count, database};
 
-#[derive(Debug, Serialize, Deserialize, JsonSchema, contracts::Event)]
+#[derive(Debug, Serialize, Deserialize, JsonSchema, sagamesh_contracts::Event)]
 #[event(domain = "probe", key = id)]
 struct RefundDue {
     #[schemars(regex(pattern = "^R-[0-9]+$"))]
@@ -19,7 +19,7 @@ struct RefundDue {
     cents: i32,
 }
 
-#[derive(Debug, Serialize, Deserialize, JsonSchema, contracts::Event)]
+#[derive(Debug, Serialize, Deserialize, JsonSchema, sagamesh_contracts::Event)]
 #[event(domain = "probe", key = id)]
 struct Told {
     id: String,

@@ -8,8 +8,8 @@ mod outages;
 mod statements;
 mod suspects;
 
-use mesh::testing::{TestBed, message};
-use testkit::TestDatabase;
+use sagamesh::testing::{TestBed, message};
+use sagamesh_testkit::TestDatabase;
 use uuid::Uuid;
 
 use crate::probe::{AnswerOpened, Opened, service};

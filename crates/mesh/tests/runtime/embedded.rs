@@ -1,7 +1,7 @@
 //! Tests a service embedded in an application, which publishes in its own transactions.
 
-use mesh::testing::TestBed;
-use mesh::{OutboxError, Publishes, publishes};
+use sagamesh::testing::TestBed;
+use sagamesh::{OutboxError, Publishes, publishes};
 use uuid::Uuid;
 
 use crate::fixtures::log::Log;
@@ -90,7 +90,7 @@ async fn a_runtime_that_ends_without_a_shutdown_leaves_no_connection() {
 
 #[tokio::test]
 async fn mistakes_in_an_application_are_named_and_its_events_still_published() {
-    #[derive(serde::Serialize, serde::Deserialize, schemars::JsonSchema, contracts::Event)]
+    #[derive(serde::Serialize, serde::Deserialize, schemars::JsonSchema, sagamesh_contracts::Event)]
     #[event(domain = "probe", key = id)]
     struct Declared {
         id: Uuid,

@@ -1,6 +1,6 @@
 //! Follows one event through transaction, outbox, relay, stream, consumer, inbox and handler, and its reaction to the stream.
 
-use mesh::testing::Running;
+use sagamesh::testing::Running;
 use uuid::Uuid;
 
 use crate::probe::{AnswerOpened, Opened, service};

@@ -3,8 +3,8 @@
 use std::collections::HashMap;
 
 use envelope::{Metadata, RawMessage, headers, ids};
-use mesh::prelude::*;
-use mesh::testing::{TestBed, message};
+use sagamesh::prelude::*;
+use sagamesh::testing::{TestBed, message};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use sqlx::PgPool;
@@ -103,32 +103,32 @@ async fn the_derivation_of_a_kind_is_frozen() {
     assert_eq!(flow.to_string(), "1e312e4f-8851-5845-a033-3eeb7e000000");
 }
 
-#[derive(Serialize, Deserialize, schemars::JsonSchema, contracts::Event)]
+#[derive(Serialize, Deserialize, schemars::JsonSchema, sagamesh_contracts::Event)]
 #[event(domain = "probe", key = user_id, entry)]
 struct Registered {
     user_id: u32,
 }
 
-#[derive(Serialize, Deserialize, schemars::JsonSchema, contracts::Event)]
+#[derive(Serialize, Deserialize, schemars::JsonSchema, sagamesh_contracts::Event)]
 #[event(domain = "probe", key = order_id, entry)]
 struct Paid {
     user_id: u32,
     order_id: u32,
 }
 
-#[derive(Serialize, Deserialize, schemars::JsonSchema, contracts::Event)]
+#[derive(Serialize, Deserialize, schemars::JsonSchema, sagamesh_contracts::Event)]
 #[event(domain = "probe", key = order_id)]
 struct Returned {
     order_id: u32,
 }
 
-#[derive(Serialize, Deserialize, schemars::JsonSchema, contracts::Event)]
+#[derive(Serialize, Deserialize, schemars::JsonSchema, sagamesh_contracts::Event)]
 #[event(domain = "probe", key = payment_id)]
 struct Settled {
     payment_id: u32,
 }
 
-async fn publish<E: envelope::Event>(bed: &TestBed, publisher: &mesh::Publisher, event: &E) -> Metadata {
+async fn publish<E: envelope::Event>(bed: &TestBed, publisher: &sagamesh::Publisher, event: &E) -> Metadata {
     let mut tx = bed.pool().begin().await.unwrap();
     publisher.publish(&mut tx, event).await.unwrap();
     tx.commit().await.unwrap();

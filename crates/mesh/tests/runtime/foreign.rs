@@ -1,8 +1,8 @@
 //! Tests consuming CloudEvents from producers outside the mesh.
 
 use envelope::{RawMessage, bucket, ids};
-use mesh::testing::{Running, TestBed};
-use mesh::{DeadReason, Verdict};
+use sagamesh::testing::{Running, TestBed};
+use sagamesh::{DeadReason, Verdict};
 use serde_json::json;
 use uuid::Uuid;
 
@@ -34,7 +34,7 @@ print(json.dumps(messages))
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_cloudevents_sdk_event_has_one_effect_across_content_modes() {
     let key = Uuid::from_u128(1).to_string();
-    let packages = testkit::install::python_packages(REQUIREMENTS).await.unwrap();
+    let packages = sagamesh_testkit::install::python_packages(REQUIREMENTS).await.unwrap();
     let mut python = tokio::process::Command::new("python3");
     let output = python.args(["-c", PRODUCER, &key]).env("PYTHONPATH", packages).output().await.unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));

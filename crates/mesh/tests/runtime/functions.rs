@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use mesh::http::Path;
-use mesh::prelude::*;
-use mesh::testing::TestBed;
-use mesh::{DeadReason, Verdict};
+use sagamesh::http::Path;
+use sagamesh::prelude::*;
+use sagamesh::testing::TestBed;
+use sagamesh::{DeadReason, Verdict};
 use uuid::Uuid;
 
 use crate::probe::{Answered, Opened, service};
@@ -13,9 +13,9 @@ use crate::probe::{Answered, Opened, service};
 const ONCE: Policy = Policy { attempts_max: 1, timeout: Duration::from_secs(7), ..Policy::DEFAULT };
 
 #[subscriber("divide", policy = ONCE)]
-async fn divide(divisor: &i32, tx: &mut Tx, _: Opened) -> Result<Handled, Failure> {
+async fn divide(divisor: &i32, tx: &mut Tx, _: Opened) -> Result<(), Failure> {
     sqlx::query("select 1 / $1").bind(divisor).execute(&mut *tx).await?;
-    Ok(Handled::Effect)
+    Ok(())
 }
 
 #[call("multiply", record = note_product, policy = ONCE, concurrency = 2)]
@@ -48,4 +48,13 @@ async fn functions_get_their_fields_and_their_options() {
     assert_eq!((Open::RECORDED, Open::SHARES_TRANSACTIONS, Open::ONLY_PUBLISHES), (false, true, false));
     assert_eq!(Open::PERSONAL, ["phone"]);
     assert!(Open(2).is_backlogged(bed.pool()).await.unwrap());
+}
+
+#[tokio::test]
+async fn a_subscriber_that_reports_nothing_has_had_its_effect() {
+    let (_database, bed) = TestBed::start(service().subscribe(Divide(1))).await.unwrap();
+    let verdicts = bed.deliver(&Opened { id: Uuid::max(), n: 7 }).await.unwrap();
+    assert_eq!(verdicts, [("divide", Verdict::Handled)]);
+    let settled = sqlx::query_scalar::<_, Option<String>>("select no_effect from mesh.inbox");
+    assert_eq!(settled.fetch_all(bed.pool()).await.unwrap(), [None]);
 }

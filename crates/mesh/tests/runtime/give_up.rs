@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use anyhow::anyhow;
-use mesh::testing::{TestBed, message};
-use mesh::{Failure, Verdict};
-use testkit::wait;
+use sagamesh::testing::{TestBed, message};
+use sagamesh::{Failure, Verdict};
+use sagamesh_testkit::wait;
 use uuid::Uuid;
 
 use crate::fixtures::outage::{CONCURRENCY, Charge};

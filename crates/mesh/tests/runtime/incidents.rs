@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use mesh::prelude::*;
-use mesh::testing::TestBed;
-use replay::Flow;
+use ::capture::Flow;
+use sagamesh::prelude::*;
+use sagamesh::testing::TestBed;
 use serde_json::json;
 use uuid::Uuid;
 

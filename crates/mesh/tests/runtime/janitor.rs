@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use mesh::clock::{Clock, System};
-use mesh::config::Config;
-use mesh::testing::{Running, message};
+use sagamesh::clock::{Clock, System};
+use sagamesh::config::Config;
+use sagamesh::testing::{Running, message};
+use sagamesh_testkit::wait;
 use serde_json::json;
 use sqlx::PgPool;
-use testkit::wait;
 use uuid::Uuid;
 
 use crate::fixtures::rows::sent;
@@ -125,7 +125,7 @@ async fn expired_rows_are_removed_and_waiting_dead_letters_stay() {
 async fn the_inbox_and_the_sent_events_follow_an_extended_stream() {
     let world = world().await;
     let jetstream = world.jetstream().await;
-    let mut extended = jetstream.get_stream(mesh::STREAM).await.unwrap().cached_info().config.clone();
+    let mut extended = jetstream.get_stream(sagamesh::STREAM).await.unwrap().cached_info().config.clone();
     extended.metadata.insert("mesh.retention.declared_age".to_owned(), extended.max_age.as_nanos().to_string());
     extended.max_age = 30 * DAY;
     jetstream.update_stream(extended).await.unwrap();

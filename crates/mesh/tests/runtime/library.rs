@@ -2,9 +2,9 @@
 
 use std::sync::OnceLock;
 
-use mesh::Verdict;
-use mesh::remote::Kind;
-use mesh::testing::TestBed;
+use sagamesh::Verdict;
+use sagamesh::remote::Kind;
+use sagamesh::testing::TestBed;
 use serde_json::{Value, json};
 use sqlx::PgPool;
 use uuid::Uuid;

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use envelope::{HOPS_MAX, Metadata, RawMessage, headers, ids};
-use mesh::prelude::*;
-use mesh::remote::Kind;
-use mesh::testing::{SagaTest, TestBed, message};
-use mesh::{ParkReason, PublishError, Verdict};
+use sagamesh::prelude::*;
+use sagamesh::remote::Kind;
+use sagamesh::testing::{SagaTest, TestBed, message};
+use sagamesh::{ParkReason, PublishError, Verdict};
 use serde_json::{Value, json};
 use uuid::Uuid;
 

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use envelope::Event;
-use mesh::testing::{TestBed, message};
-use mesh::{Cause, Failure, Handled, Progress, PublishError, Received, Subscriber, Timer, Tx, Verdict};
+use sagamesh::testing::{TestBed, message};
+use sagamesh::{Cause, Failure, Handled, Progress, PublishError, Received, Subscriber, Timer, Tx, Verdict};
+use sagamesh_testkit::{Postgres, PostgresOptions};
 use serde::{Deserialize, Serialize};
-use testkit::{Postgres, PostgresOptions};
 use uuid::Uuid;
 
 use crate::probe::{Act, AnswerOpened, Answered, Opened, SERVICE, service};

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use envelope::Event;
-use mesh::testing::HandlerTimeout;
-use mesh::{Backoff, Failure, Handled, Policy, Rate, Received, Service, Subscriber, Tx};
+use sagamesh::testing::HandlerTimeout;
+use sagamesh::{Backoff, Failure, Handled, Policy, Rate, Received, Service, Subscriber, Tx};
 use serde::{Deserialize, Serialize};
 use sqlx::SqlSafeStr;
 use sqlx::migrate::{Migration, MigrationType, Migrator};

@@ -1,6 +1,6 @@
 //! A rebuild passes over copies, asks before it accepts gaps, and survives a failing hook or event. A new read model fills itself.
 
-use mesh::prelude::*;
+use sagamesh::prelude::*;
 use serde_json::{Value, json};
 use uuid::Uuid;
 
@@ -12,7 +12,7 @@ use crate::world::execute;
 #[tokio::test]
 async fn no_delivery_is_claimed_during_a_rebuild() {
     let database = crate::world::database().await;
-    let bed = mesh::testing::TestBed::new(service().subscribe(List), database.pool().clone());
+    let bed = sagamesh::testing::TestBed::new(service().subscribe(List), database.pool().clone());
     execute(bed.pool(), "insert into mesh.rebuild (subscriber, requested_by, reason) values ('list', 'kim', 'a bug')")
         .await;
     let verdicts = bed.deliver(&Opened { id: Uuid::from_u128(1), n: 1 }).await.unwrap();
@@ -27,7 +27,7 @@ async fn copies_are_passed_over_and_gaps_and_a_lost_start_need_consent() {
         rig.publish(1, n, copy).await;
     }
     rig.world.until_count(EFFECTS, 4).await;
-    let stream = rig.world.jetstream().await.get_stream(mesh::STREAM).await.unwrap();
+    let stream = rig.world.jetstream().await.get_stream(sagamesh::STREAM).await.unwrap();
     for erased in [2, 5] {
         stream.delete_message(erased).await.unwrap();
     }
@@ -114,7 +114,7 @@ async fn an_added_read_model_fills_itself_once_in_order_and_says_what_the_stream
     }
     world.until_acknowledged(5).await;
     old.stop().await.unwrap();
-    world.jetstream().await.get_stream(mesh::STREAM).await.unwrap().purge().sequence(2).await.unwrap();
+    world.jetstream().await.get_stream(sagamesh::STREAM).await.unwrap().purge().sequence(2).await.unwrap();
     rig.publish(1, 5, 0).await;
     execute(world.pool(), "insert into effect (event_id, key, n) values (gen_random_uuid(), repeat('0', 32)::uuid, 0)")
         .await;

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use mesh::prelude::*;
-use mesh::{ParkReason, Verdict};
+use sagamesh::prelude::*;
+use sagamesh::{ParkReason, Verdict};
 use time::macros::datetime;
 
 use crate::fixtures::schedules::{FIRST, MONTH, Renew, begin};

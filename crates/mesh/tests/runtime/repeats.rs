@@ -1,6 +1,6 @@
 //! Tests events that reuse an id with different content, and the trace headers on the wire.
 
-use mesh::testing::message;
+use sagamesh::testing::message;
 use serde_json::json;
 use uuid::Uuid;
 

@@ -1,9 +1,9 @@
 //! Runs a service under a database role that owns nothing and has only the grants in `docs/security.md`.
 
-use mesh::testing::Running;
+use sagamesh::testing::Running;
+use sagamesh_testkit::{Postgres, PostgresOptions};
 use sqlx::error::DatabaseError;
 use sqlx::{AssertSqlSafe, Connection, PgConnection, PgPool};
-use testkit::{Postgres, PostgresOptions};
 use uuid::Uuid;
 
 use crate::probe::{AnswerOpened, Opened, SERVICE, service};

@@ -1,7 +1,7 @@
 //! A scheduled event is published once, on time and in its flow, unless it is cancelled.
 
 use envelope::{Event, ids};
-use mesh::testing::{TestBed, message};
+use sagamesh::testing::{TestBed, message};
 use serde_json::json;
 use uuid::Uuid;
 
@@ -94,7 +94,7 @@ async fn a_replay_publishes_scheduled_events_at_once_and_reports_missing_ones() 
     };
     let of_handler = json!({ "causationid": cause, "emitter": "probe/answer-later@0", "scheduled": "true" });
     let answer = line(ids::derive(cause, "probe/answer-later", 0), "answered", HOUR, of_handler);
-    let folder = testkit::scratch::dir("scheduled").unwrap();
+    let folder = sagamesh_testkit::scratch::dir("scheduled").unwrap();
     for (n, is_same) in [(HOUR, true), (0, false)] {
         let (database, file) = (database().await, folder.path().join("flow.jsonl"));
         std::fs::write(&file, line(cause, "opened", n, json!({})) + &answer).unwrap();

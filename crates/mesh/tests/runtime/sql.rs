@@ -4,8 +4,8 @@ mod libraries;
 mod plain;
 
 use envelope::{Event, Metadata, RawMessage, bucket, ids, peek};
-use mesh::Subscriber;
-use mesh::testing::{TestBed, message};
+use sagamesh::Subscriber;
+use sagamesh::testing::{TestBed, message};
 use serde_json::{Value, json};
 use sqlx::{Acquire, PgConnection};
 use uuid::Uuid;
@@ -273,12 +273,12 @@ async fn common_argument_types_are_accepted_and_an_untyped_body_is_json() {
 
 #[tokio::test]
 async fn migrations_and_functions_do_not_depend_on_standard_conforming_strings() {
-    let empty = testkit::database("empty", |_| async { Ok::<_, sqlx::Error>(()) }).await.unwrap();
+    let empty = sagamesh_testkit::database("empty", |_| async { Ok::<_, sqlx::Error>(()) }).await.unwrap();
     let off = "do $$ begin
                    execute format('alter database %I set standard_conforming_strings = off', current_database());
                end $$";
     execute(empty.pool(), off).await;
-    mesh::testing::migrate(&service(), empty.url()).await.unwrap();
+    sagamesh::testing::migrate(&service(), empty.url()).await.unwrap();
     let mut db = <PgConnection as sqlx::Connection>::connect(empty.url()).await.unwrap();
     let setting = sqlx::query_scalar::<_, String>("show standard_conforming_strings").fetch_one(&mut db).await;
     assert_eq!(setting.unwrap(), "off");

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::Duration;
 
-use mesh::testing::TestBed;
-use mesh::{Cause, Failure, Progress, Timer, Tx};
+use sagamesh::testing::TestBed;
+use sagamesh::{Cause, Failure, Progress, Timer, Tx};
 use uuid::Uuid;
 
 use crate::probe::{Answered, service};

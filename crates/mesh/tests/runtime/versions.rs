@@ -6,11 +6,11 @@ mod said;
 mod unread;
 
 use envelope::{Event, Lift, Metadata, Older, RawMessage, Subject, Twin, ids};
-use mesh::testing::{TestBed, message};
-use mesh::{Failure, Handled, Received, Subscriber, Tx, Verdict};
+use sagamesh::testing::{TestBed, message};
+use sagamesh::{Failure, Handled, Received, Subscriber, Tx, Verdict};
+use sagamesh_testkit::TestDatabase;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use testkit::TestDatabase;
 use uuid::Uuid;
 
 use crate::probe::{Answered, Opened, SERVICE, service};

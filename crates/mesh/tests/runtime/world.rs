@@ -8,12 +8,12 @@ use async_nats::jetstream::consumer::pull::OrderedConfig;
 use async_nats::{HeaderMap, HeaderValue, jetstream};
 use envelope::RawMessage;
 use futures_util::StreamExt;
-use mesh::Service;
-use mesh::config::{Config, RelayMode};
-use mesh::testing::Running;
+use sagamesh::Service;
+use sagamesh::config::{Config, RelayMode};
+use sagamesh::testing::Running;
+use sagamesh_testkit::{Nats, NatsOptions, Postgres, TestDatabase, wait};
 use serde_json::{Value, json};
 use sqlx::PgPool;
-use testkit::{Nats, NatsOptions, Postgres, TestDatabase, wait};
 use uuid::Uuid;
 
 use crate::probe::{SERVICE, service};
@@ -80,7 +80,7 @@ impl World {
     pub(crate) async fn on(postgres: &Postgres) -> Self {
         postgres.create_role_database(SERVICE, SERVICE).await.unwrap();
         let database_url = postgres.url_for(SERVICE, SERVICE);
-        mesh::testing::migrate(&service(), &database_url).await.unwrap();
+        sagamesh::testing::migrate(&service(), &database_url).await.unwrap();
         let pool = PgPool::connect(&database_url).await.unwrap();
         Self { nats: nats(NatsOptions::new()).await, pool, database_url, _database: Database::Server }
     }
@@ -115,7 +115,7 @@ impl World {
 
     /// Everything in the stream, in its order.
     pub(crate) async fn stored(&self) -> Vec<Stored> {
-        let mut stream = self.jetstream().await.get_stream(mesh::STREAM).await.unwrap();
+        let mut stream = self.jetstream().await.get_stream(sagamesh::STREAM).await.unwrap();
         let last = stream.info().await.unwrap().state.last_sequence;
         if last == 0 {
             return Vec::new();
@@ -141,7 +141,7 @@ impl World {
 
     /// When the stream stored this message. The outbox cannot tell, because the relay moves a row some time after that.
     pub(crate) async fn stored_at(&self, sequence: u64) -> time::OffsetDateTime {
-        let stream = self.jetstream().await.get_stream(mesh::STREAM).await.unwrap();
+        let stream = self.jetstream().await.get_stream(sagamesh::STREAM).await.unwrap();
         stream.get_raw_message(sequence).await.unwrap().time
     }
 
@@ -152,7 +152,7 @@ impl World {
 
     /// Waits until the consumer has acknowledged exactly this many messages, and none is pending.
     pub(crate) async fn until_acknowledged(&self, messages: u64) {
-        let stream = self.jetstream().await.get_stream_no_info(mesh::STREAM).await.unwrap();
+        let stream = self.jetstream().await.get_stream_no_info(sagamesh::STREAM).await.unwrap();
         wait::until("acknowledgements", PATIENCE, || async {
             let consumer: PullConsumer = stream.get_consumer(SERVICE).await.unwrap();
             let info = consumer.cached_info();
@@ -215,7 +215,7 @@ pub(crate) async fn publish(jetstream: &jetstream::Context, raw: &RawMessage, id
 
 /// Waits until everything on the stream is delivered, and at most `most` messages are unacknowledged.
 pub(crate) async fn until_open(jetstream: &jetstream::Context, most: usize) {
-    let stream = jetstream.get_stream_no_info(mesh::STREAM).await.unwrap();
+    let stream = jetstream.get_stream_no_info(sagamesh::STREAM).await.unwrap();
     wait::until("acknowledgements", PATIENCE, || async {
         let info = stream.consumer_info(SERVICE).await.unwrap();
         match (info.num_pending, info.num_ack_pending) {
@@ -253,8 +253,8 @@ async fn nats(options: NatsOptions) -> Nats {
 }
 
 pub(crate) async fn database() -> TestDatabase {
-    let migrate = |url: String| async move { mesh::testing::migrate(&service(), &url).await };
-    testkit::database(SERVICE, migrate).await.unwrap()
+    let migrate = |url: String| async move { sagamesh::testing::migrate(&service(), &url).await };
+    sagamesh_testkit::database(SERVICE, migrate).await.unwrap()
 }
 
 pub(crate) fn config(database_url: &str, nats_url: &str) -> Config {
@@ -276,14 +276,14 @@ pub(crate) fn durable() -> Value {
 /// A stream configuration that meets a mesh's requirements.
 pub(crate) fn stream() -> Value {
     json!({
-        "name": mesh::STREAM, "subjects": ["evt.>"], "retention": "limits", "storage": "file", "discard": "new",
+        "name": sagamesh::STREAM, "subjects": ["evt.>"], "retention": "limits", "storage": "file", "discard": "new",
         "num_replicas": 1, "duplicate_window": 120_000_000_000_u64, "allow_atomic": true,
     })
 }
 
 /// Creates a stream and a durable consumer.
 pub(crate) async fn declare_stream(nats: &Nats, stream: &Value, durable: &Value) {
-    let declared = testkit::scratch::dir("declared").unwrap();
+    let declared = sagamesh_testkit::scratch::dir("declared").unwrap();
     std::fs::write(declared.path().join("stream.json"), stream.to_string()).unwrap();
     std::fs::create_dir(declared.path().join("consumers")).unwrap();
     std::fs::write(declared.path().join("consumers/probe.json"), durable.to_string()).unwrap();

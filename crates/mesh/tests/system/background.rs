@@ -1,7 +1,7 @@
 //! A failing background task is reported, and does not affect other work.
 
+use sagamesh_testkit::wait;
 use serde_json::{Value, json};
-use testkit::wait;
 
 use crate::fixtures::operator::Operator;
 use crate::fixtures::rows::sent;

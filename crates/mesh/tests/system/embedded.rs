@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use mesh::{OutboxError, PublishError};
+use sagamesh::{OutboxError, PublishError};
+use sagamesh_testkit::wait::elapse;
 use sqlx::Acquire;
-use testkit::wait::elapse;
 
 use crate::fixtures::order::numbers;
 use crate::probe::{opened, service};

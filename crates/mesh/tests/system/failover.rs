@@ -7,7 +7,7 @@ mod wallet;
 
 use std::net::SocketAddr;
 
-use testkit::wait;
+use sagamesh_testkit::wait;
 
 use crate::world::PATIENCE;
 

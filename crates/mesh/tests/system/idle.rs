@@ -8,11 +8,11 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use futures_util::future::try_join_all;
-use mesh::testing::Running;
+use sagamesh::testing::Running;
+use sagamesh_testkit::Proxy;
+use sagamesh_testkit::wait::elapse;
 use serde_json::json;
 use sqlx::postgres::PgConnectOptions;
-use testkit::Proxy;
-use testkit::wait::elapse;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::tcp::{ReadHalf, WriteHalf};
 use tokio::net::{TcpListener, TcpStream};

@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use async_nats::Subscriber;
 use futures_util::StreamExt;
-use mesh::testing::{Running, message};
-use mesh::{Backoff, OpsEvent};
+use sagamesh::testing::{Running, message};
+use sagamesh::{Backoff, OpsEvent};
+use sagamesh_testkit::wait;
 use serde_json::{Value, json};
-use testkit::wait;
 use uuid::Uuid;
 
 use crate::probe::{Act, AnswerOpened, Opened, service};

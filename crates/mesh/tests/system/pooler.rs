@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use mesh::testing::Running;
-use mesh::{Failure, OrReject};
+use sagamesh::testing::Running;
+use sagamesh::{Failure, OrReject};
+use sagamesh_testkit::wait::elapse;
+use sagamesh_testkit::{Pooler, Postgres, PostgresOptions, Proxy};
 use sqlx::postgres::PgConnectOptions;
 use sqlx::{ConnectOptions, PgConnection};
-use testkit::wait::elapse;
-use testkit::{Pooler, Postgres, PostgresOptions, Proxy};
 use uuid::Uuid;
 
 use crate::probe::{Act, AnswerOpened, LOCK, Opened, SERVICE, service};

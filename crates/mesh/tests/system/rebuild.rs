@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use mesh::prelude::*;
-use mesh::testing::message;
+use sagamesh::prelude::*;
+use sagamesh::testing::message;
+use sagamesh_testkit::wait::elapse;
 use serde_json::json;
-use testkit::wait::elapse;
 use uuid::Uuid;
 
 use crate::fixtures::rebuild::{EFFECTS, List, Rig, clear, insert, request};

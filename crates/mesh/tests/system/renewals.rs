@@ -1,6 +1,6 @@
 //! A flow may go on for ever by scheduling its next round.
 
-use mesh::Verdict;
+use sagamesh::Verdict;
 
 use crate::fixtures::schedules::{FIRST, MONTH, Renew, begin};
 use crate::probe::Opened;

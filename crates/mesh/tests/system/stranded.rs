@@ -3,10 +3,10 @@
 
 use std::str::FromStr;
 
-use mesh::testing::{Running, message};
+use sagamesh::testing::{Running, message};
+use sagamesh_testkit::{Postgres, PostgresOptions, wait};
 use sqlx::postgres::PgConnectOptions;
 use sqlx::{AssertSqlSafe, Connection, PgConnection};
-use testkit::{Postgres, PostgresOptions, wait};
 use uuid::Uuid;
 
 use crate::probe::{AnswerOpened, Opened, service};

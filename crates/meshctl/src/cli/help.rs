@@ -2,11 +2,8 @@
 //! subcommand has no use for.
 
 use clap::{Arg, Command};
-use project::Project;
 
-const SHOP: &str = "Shop";
-
-const GROUPS: [(&str, &[&str]); 5] = [
+const GROUPS: [(&str, &[&str]); 4] = [
     (
         "Build",
         &["init", "new", "sync", "check", "dev", "demo", "graph", "contracts", "explore", "upgrade", "completions"],
@@ -14,7 +11,6 @@ const GROUPS: [(&str, &[&str]); 5] = [
     ("Debug", &["doctor", "flows", "observer", "capture", "replay"]),
     ("Repair", &["dead", "outbox", "subscribers", "reconcile", "erase"]),
     ("Deploy", &["streams", "retire", "nats", "secrets", "run", "digest", "sidecar"]),
-    (SHOP, &["order", "load"]),
 ];
 
 /// The subcommands that reach no running mesh through the global flags. The sidecar has a service's flags of the same names.
@@ -47,13 +43,8 @@ pub(super) fn without_unused_flags(command: Command) -> Command {
     })
 }
 
-/// Whether the working directory is in the shop, or in no project, where commands fall back to the shop.
-pub(super) fn is_in_shop() -> bool {
-    Project::find(None).is_ok_and(|project| project.is_none_or(|project| project.demo.is_shop()))
-}
-
-/// Replaces clap's list of subcommands. Those that it leaves out still run.
-pub(super) fn grouped(command: Command, is_in_shop: bool) -> Command {
+/// Replaces clap's list of subcommands.
+pub(super) fn grouped(command: Command) -> Command {
     let (heading, literal) = (command.get_styles().get_header(), command.get_styles().get_literal());
     let row = |name: &&str| {
         Some(format!("\n  {literal}{name:<12}{literal:#} {}", command.find_subcommand(name)?.get_about()?))
@@ -62,7 +53,7 @@ pub(super) fn grouped(command: Command, is_in_shop: bool) -> Command {
         let rows: String = names.iter().filter_map(row).collect();
         (!rows.is_empty()).then(|| format!("{heading}{task} commands:{heading:#}{rows}"))
     };
-    let sections: Vec<_> = GROUPS.iter().filter(|(task, _)| is_in_shop || *task != SHOP).filter_map(section).collect();
+    let sections: Vec<_> = GROUPS.iter().filter_map(section).collect();
     command
         .mut_subcommands(|subcommand| subcommand.hide(true))
         .override_usage("meshctl [OPTIONS] <COMMAND>")

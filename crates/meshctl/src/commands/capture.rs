@@ -16,6 +16,9 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
+use capture::file::Counts;
+use capture::secrets::Secrets;
+use capture::{Flow, Gap, Header, Pseudonyms};
 use clap::Args;
 use cli_base::clock;
 use cli_base::outcome::{Failure, Outcome};
@@ -26,9 +29,6 @@ use client::selection::Selection;
 use envelope::Timestamp;
 use project::Project;
 use project::permissions::OPERATOR;
-use replay::file::Counts;
-use replay::secrets::Secrets;
-use replay::{Flow, Gap, Header, Pseudonyms};
 use sandbox::output::Output;
 use serde::Serialize;
 

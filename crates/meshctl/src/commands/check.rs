@@ -3,12 +3,12 @@
 use std::fmt;
 use std::path::PathBuf;
 
-use authoring::contracts::{self, CodeCheck};
-use authoring::sync::{self, SyncFiles};
 use clap::{Args, ValueEnum};
 use cli_base::outcome::{Failure, Outcome};
 use cli_base::output::Format;
 use client::selection::Selection;
+use scaffold::contracts;
+use scaffold::sync::{self, SyncFiles};
 use serde::Serialize;
 
 /// The arguments of `check`.
@@ -47,7 +47,7 @@ struct Report {
     #[serde(skip_serializing_if = "Option::is_none")]
     contracts: Option<contracts::Report>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    deployment: Option<streams::Report>,
+    deployment: Option<deploy::Report>,
     unchecked: Vec<Unchecked>,
 }
 
@@ -59,12 +59,7 @@ struct Unchecked {
 }
 
 impl Check {
-    pub(crate) async fn run(
-        self,
-        selection: &Selection,
-        check_code: CodeCheck,
-        format: Format,
-    ) -> anyhow::Result<Outcome> {
+    pub(crate) async fn run(self, selection: &Selection, format: Format) -> anyhow::Result<Outcome> {
         let project = if self.dir.is_empty() { selection.project()? } else { None };
         let no_project = if self.dir.is_empty() {
             "there is no mesh.toml here or above; name the project with --project"
@@ -80,7 +75,7 @@ impl Check {
         }
         if self.wants(Part::Contracts) {
             report.contracts = Some(if self.dir.is_empty() {
-                contracts::Report::of_selection(selection, check_code).await?
+                contracts::Report::of_selection(selection).await?
             } else {
                 contracts::Report::of_folders(&self.dir, selection)?
             });
@@ -89,7 +84,7 @@ impl Check {
             match &project {
                 Some(project) if selection.names_a_server() => {
                     let target = selection.resolve()?;
-                    report.deployment = Some(streams::plan_deployment(&target, project, self.for_service).await?);
+                    report.deployment = Some(deploy::plan_deployment(&target, project, self.for_service).await?);
                 }
                 Some(_) => {
                     report.unchecked.push(self.leave_out(Part::Deployment, "no mesh is named; pass --nats-url")?);
@@ -124,7 +119,7 @@ impl Report {
         if self.contracts.as_ref().is_some_and(|contracts| !contracts.ok) {
             failed.push(Part::Contracts);
         }
-        if self.deployment.as_ref().is_some_and(streams::Report::is_refused) {
+        if self.deployment.as_ref().is_some_and(deploy::Report::is_refused) {
             failed.push(Part::Deployment);
         }
         failed

@@ -1,5 +1,4 @@
-//! `demo`: starts a project, sends its requests and prints each flow. For the shop these are four orders that end in four
-//! ways, with a check that money and stock agree. It ends by capturing one flow and replaying it.
+//! `demo`: starts a project, sends its requests and prints each flow. It ends by capturing one flow and replaying it.
 
 mod calls;
 mod events;
@@ -14,20 +13,18 @@ use cli_base::outcome::Outcome;
 use cli_base::output::{Format, say};
 use cli_base::signals::Signals;
 use client::broker::Broker;
-use client::target::Target;
 use client::with::With;
+use deploy::Folders;
 use explore::DemoSandbox;
 use project::Project;
 use project::permissions::OPERATOR;
 use serde::Serialize;
-use streams::Folders;
 use uuid::Uuid;
 
 use crate::commands::capture::{self, Wanted};
-use crate::commands::demo_run::{DemoMesh, DemoRun};
 use crate::commands::dev::mesh::{DevMesh, Options};
 use crate::commands::replay::{self, Replay};
-use crate::commands::shop;
+use requests::DemoRun;
 
 const CAPTURE_FILE: &str = "flow.jsonl";
 
@@ -61,7 +58,7 @@ impl Demo {
         let project = self.with.project(self.project_dir.as_deref())?;
         requests::check(&project)?;
         let mut signals = Signals::new()?;
-        let logs = testkit::scratch::dir("demo")?;
+        let logs = sagamesh_testkit::scratch::dir("demo")?;
         let options = options(logs.path(), self.folders, !self.no_build);
         tokio::select! {
             outcome = show(&project, &options, format) => outcome,
@@ -71,22 +68,8 @@ impl Demo {
     }
 }
 
-impl DemoMesh for DevMesh {
-    fn target(&self) -> Target {
-        DevMesh::target(self)
-    }
-
-    fn hold(&self, service: &str) -> impl Send {
-        DevMesh::hold(self, service)
-    }
-
-    fn mails(&self) -> anyhow::Result<usize> {
-        DevMesh::mails(self)
-    }
-}
-
 fn options(logs: &Path, declaration: Folders, build: bool) -> Options {
-    Options { data: None, logs: logs.to_owned(), replicas: 1, declaration, build, demo_data: true, exploring: None }
+    Options { data: None, logs: logs.to_owned(), replicas: 1, declaration, build, seed: true, exploring: None }
 }
 
 /// Runs the demo's requests on a mesh of their own, and captures all their flows. It fails at an outside call that `sandbox`
@@ -95,24 +78,20 @@ pub(crate) async fn capture_all(
     project: &Project,
     build: bool,
     sandbox: DemoSandbox,
-) -> anyhow::Result<::replay::Capture> {
+) -> anyhow::Result<::capture::Capture> {
     requests::check(project)?;
-    let folder = testkit::scratch::dir("demo")?;
+    let folder = sagamesh_testkit::scratch::dir("demo")?;
     let options = Options { exploring: Some(sandbox), ..options(folder.path(), Folders::default(), build) };
     let mesh = DevMesh::start(project, &options).await?;
-    let flows = if project.demo.is_shop() {
-        shop::run_demo(&mesh).await?.flows
-    } else {
-        calls::unless_refused(project, &mesh, requests::send_all(project, &mesh)).await?.flows
-    };
+    let flows = calls::unless_refused(project, &mesh, requests::send_all(project, &mesh)).await?.flows;
     anyhow::ensure!(!flows.is_empty(), "no demo request published an event");
     let capture = captured(&mesh, project, &flows).await?;
     mesh.stop().await?;
     Ok(capture)
 }
 
-async fn captured(mesh: &DevMesh, project: &Project, flows: &[Uuid]) -> anyhow::Result<::replay::Capture> {
-    let folder = testkit::scratch::dir("capture")?;
+async fn captured(mesh: &DevMesh, project: &Project, flows: &[Uuid]) -> anyhow::Result<::capture::Capture> {
+    let folder = sagamesh_testkit::scratch::dir("capture")?;
     let file = folder.path().join(CAPTURE_FILE);
     capture_flows(mesh, project, flows, &file).await?;
     sandbox::source::read_whole(&file)
@@ -127,31 +106,20 @@ async fn capture_flows(mesh: &DevMesh, project: &Project, flows: &[Uuid], file: 
 
 /// The complete output of the demo.
 #[derive(Debug, Serialize)]
-struct DemoOutput<R> {
+struct DemoOutput {
     #[serde(flatten)]
-    report: R,
+    report: requests::Report,
     #[serde(skip)]
     flow: Option<Uuid>,
     replay: Option<replay::Report>,
 }
 
+/// Sends the requests, captures the last flow, stops the mesh, and replays the flow without it.
 async fn show(project: &Project, options: &Options, format: Format) -> anyhow::Result<Outcome> {
     let mesh = DevMesh::start(project, options).await?;
-    if project.demo.is_shop() {
-        replay_and_print(shop::run_demo(&mesh).await?, mesh, project, format).await
-    } else {
-        replay_and_print(requests::send_all(project, &mesh).await?, mesh, project, format).await
-    }
-}
-
-/// Captures one flow, stops the mesh, and replays the flow without it.
-async fn replay_and_print(
-    run: DemoRun<impl Serialize + fmt::Display>,
-    mesh: DevMesh,
-    project: &Project,
-    format: Format,
-) -> anyhow::Result<Outcome> {
-    let (folder, flow) = (testkit::scratch::dir("capture")?, run.to_replay);
+    let DemoRun { report, passed, flows } = requests::send_all(project, &mesh).await?;
+    let flow = flows.last().copied();
+    let folder = sagamesh_testkit::scratch::dir("capture")?;
     let file = folder.path().join(CAPTURE_FILE);
     if let Some(flow) = flow {
         say(format_args!("capturing flow {flow}"));
@@ -159,16 +127,16 @@ async fn replay_and_print(
     }
     say("stopping");
     mesh.stop().await?;
-    let mut shown = DemoOutput { report: run.report, flow, replay: None };
+    let mut shown = DemoOutput { report, flow, replay: None };
     if flow.is_some() {
         say("replaying it in a sandbox");
         shown.replay = Some(Replay::of_file(&file, project).await?.with_display_name(CAPTURE_FILE));
     }
     format.print(&shown)?;
-    Ok(Outcome::from_answer(run.passed && shown.replay.is_none_or(|replay| replay.passed)))
+    Ok(Outcome::from_answer(passed && shown.replay.is_none_or(|replay| replay.passed)))
 }
 
-impl<R: fmt::Display> fmt::Display for DemoOutput<R> {
+impl fmt::Display for DemoOutput {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "{}", self.report.to_string().trim_end())?;
         let Some((flow, replay)) = self.flow.zip(self.replay.as_ref()) else { return Ok(()) };

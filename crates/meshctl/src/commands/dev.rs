@@ -9,14 +9,15 @@ pub(crate) mod mesh;
 mod observer;
 pub(crate) mod publish;
 mod reload;
+pub(crate) mod request;
 pub(crate) mod sample;
+mod seed;
 mod sources;
 pub(crate) mod table;
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use authoring::sync;
 use clap::{Args, Subcommand};
 use cli_base::outcome::{Failure, Outcome};
 use cli_base::output::{Format, say};
@@ -24,9 +25,10 @@ use cli_base::signals::Signals;
 use client::selection::Selection;
 use client::state_dir::StateDir;
 use client::with::With;
+use deploy::Folders;
 use futures_util::future::{OptionFuture, select_all};
 use project::Project;
-use streams::Folders;
+use scaffold::sync;
 
 use mesh::{DevMesh, Options};
 use observer::DevObserver;
@@ -52,7 +54,7 @@ pub(crate) struct Dev {
     #[arg(long, value_name = "NAME")]
     without: Vec<String>,
 
-    /// Do not create the shop's demo customers and products
+    /// Do not send the demo requests that have `seed`
     #[arg(long)]
     empty: bool,
     /// Use the services' existing binaries instead of building them
@@ -209,7 +211,7 @@ impl Dev {
             replicas: usize::from(self.replicas),
             declaration: self.folders.clone(),
             build: !self.no_build,
-            demo_data: !self.empty,
+            seed: !self.empty,
             exploring: None,
         }
     }

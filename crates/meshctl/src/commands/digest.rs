@@ -2,11 +2,11 @@
 
 use std::fmt;
 
-use authoring::sync::no_project;
 use clap::Args;
 use cli_base::outcome::Outcome;
 use cli_base::output::Format;
 use client::selection::Selection;
+use scaffold::sync::no_project;
 use serde::Serialize;
 
 /// The arguments of `digest`.

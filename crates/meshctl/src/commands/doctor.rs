@@ -25,8 +25,8 @@ use cli_base::outcome::Outcome;
 use cli_base::output::{Escaped, Format};
 use client::declarations::Submission;
 use client::selection::Selection;
+use deploy::Folders;
 use serde::Serialize;
-use streams::Folders;
 
 use finding::Finding;
 

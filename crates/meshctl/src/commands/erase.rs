@@ -10,6 +10,7 @@ mod value;
 use std::path::PathBuf;
 
 use anyhow::bail;
+use capture::erasure::{Order, Plan, Query, Request, Search, state_id};
 use clap::{ArgGroup, Args};
 use cli_base::clock;
 use cli_base::confirm::confirm;
@@ -20,7 +21,6 @@ use client::declarations;
 use client::operation;
 use client::selection::Selection;
 use project::permissions::OPERATOR;
-use replay::erasure::{Order, Plan, Query, Request, Search, state_id};
 use uuid::Uuid;
 
 use crate::commands::flows::name::FlowName;

@@ -11,12 +11,12 @@ use cli_base::outcome::Outcome;
 use cli_base::output::Format;
 use client::declarations::{Contracts, Sources};
 use client::selection::Selection;
-use contracts::catalogue::ServiceEntry;
+use deploy::Folder;
 use project::catalogue::Catalogue;
 use project::nats::{Declaration, User, Users};
 use project::permissions;
+use sagamesh_contracts::catalogue::ServiceEntry;
 use serde::Serialize;
-use streams::Folder;
 
 /// The subcommands of `nats`.
 #[derive(Debug, Clone, Subcommand)]
@@ -38,8 +38,8 @@ pub(crate) struct Permissions {
     #[arg(long, value_name = "DIR")]
     catalogue: Vec<PathBuf>,
     /// Grant the same permissions in this JetStream domain, for users of a leaf node
-    #[arg(long, value_name = "NAME", value_parser = nats_rules::Api::of_domain)]
-    domain: Option<nats_rules::Api>,
+    #[arg(long, value_name = "NAME", value_parser = protocol::nats::Api::of_domain)]
+    domain: Option<protocol::nats::Api>,
     /// Add the user of `meshctl observer` [default: only if users.json has it]
     #[arg(long)]
     observer: bool,

@@ -6,10 +6,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ::control::endpoint::Endpoint;
 use async_nats::jetstream;
 use async_trait::async_trait;
-use authoring::graph::check;
 use cli_base::outcome::{Failure, Outcome};
 use cli_base::output::{Format, say};
 use cli_base::signals::Signals;
@@ -18,11 +16,13 @@ use client::control;
 use client::declarations::{self, Declarations};
 use client::selection::Selection;
 use client::target::Target;
-use contracts::Roles;
 use flows::Survey;
 use observer::{Access, Config, ControlError, MeshClient, Schemas, Server};
 use project::Project;
 use project::permissions::OBSERVER;
+use protocol::endpoint::Endpoint;
+use sagamesh_contracts::Roles;
+use scaffold::graph::check;
 use serde_json::Value;
 use tracing_subscriber::EnvFilter;
 

@@ -5,8 +5,6 @@ mod why;
 
 use std::fmt;
 
-use ::control::View;
-use ::control::outbox::OutboxRequest;
 use clap::{Args, Subcommand};
 use cli_base::outcome::Outcome;
 use cli_base::output::seconds;
@@ -15,6 +13,8 @@ use client::broker::Broker;
 use client::services;
 use client::target::Target;
 use project::permissions::OPERATOR;
+use protocol::View;
+use protocol::outbox::OutboxRequest;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
@@ -117,7 +117,7 @@ impl Status {
 }
 
 impl View for Outbox {
-    type Of = ::control::outbox::Outbox;
+    type Of = protocol::outbox::Outbox;
 }
 
 impl Outbox {

@@ -2,7 +2,7 @@
 
 use std::ops::Deref;
 
-use control::View;
+use protocol::View;
 use serde::de::{DeserializeOwned, Error as _};
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value;

@@ -3,8 +3,6 @@
 use std::fmt;
 use std::time::Duration;
 
-use ::control::View;
-use ::control::outbox::{ReconcileRequest, Reconciliation};
 use clap::Args;
 use cli_base::outcome::{Failure, Outcome, first_of};
 use cli_base::output::{Escaped, Format, say, seconds};
@@ -12,6 +10,8 @@ use client::broker::Broker;
 use client::target::Target;
 use client::{control, services};
 use project::permissions::OPERATOR;
+use protocol::View;
+use protocol::outbox::{ReconcileRequest, Reconciliation};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use tokio::time::{Instant, sleep};

@@ -17,6 +17,7 @@ mod written;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
+use capture::{Mutations, Options};
 use clap::{Args, ValueEnum};
 use cli_base::clock;
 use cli_base::outcome::{CannotTell, Failure, Outcome};
@@ -26,7 +27,6 @@ use client::selection::Selection;
 use client::with::With;
 use project::catalogue::Catalogue;
 use project::{Program, Project, programs};
-use replay::{Mutations, Options};
 use sandbox::contracts::{Contracts, Findings};
 use sandbox::dump::Dump;
 use sandbox::errors::{did_not_start, exit_on_signal};

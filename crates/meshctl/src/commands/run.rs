@@ -7,7 +7,7 @@ use std::os::unix::process::ExitStatusExt;
 use std::process::ExitStatus;
 use std::time::Duration;
 
-use authoring::sync::no_project;
+use capture::builds::DIGEST_VARIABLE;
 use clap::Args;
 use cli_base::outcome::{Failure, Outcome};
 use cli_base::output::say;
@@ -15,13 +15,13 @@ use cli_base::signals::Signals;
 use client::selection::Selection;
 use futures_util::future::select_all;
 use project::programs::{self, CommandLine, Launch};
-use replay::builds::DIGEST_VARIABLE;
 use rustix::process::Signal;
+use sagamesh_testkit::ChildProcess;
 use sandbox::ports::Port;
 use sandbox::replica::FOR_EVER;
 use sandbox::supervisor::{self, LISTEN, Start, Stop};
+use scaffold::sync::no_project;
 use sidecar::subscribers::{FILE_VARIABLE, PROGRAM_VARIABLE};
-use testkit::ChildProcess;
 
 use super::secrets::signing_secret;
 

@@ -15,12 +15,12 @@ use std::io::{IsTerminal, Write};
 use std::path::PathBuf;
 
 use anyhow::Context;
-use authoring::sync::no_project;
 use clap::{Args, Subcommand, ValueEnum};
 use cli_base::outcome::{Failure, Outcome};
 use cli_base::output::say;
 use client::selection::Selection;
 use project::Project;
+use scaffold::sync::no_project;
 use serde::{Deserialize, Serialize};
 
 pub(crate) use keyring::signing_secret;
@@ -190,7 +190,7 @@ impl Verb {
     fn change(self, selection: &Selection) -> anyhow::Result<Keyring> {
         match self {
             Self::Create { folder, namespace, host, nats_namespace, mut token, from_env } => {
-                let project = Project::find_or_shop(selection.project_dir())?;
+                let project = Project::require(selection.project_dir())?;
                 let namespace = namespace.unwrap_or_else(|| "default".to_owned());
                 let users = users::of_platform(&project, &namespace)?;
                 let values = from_env.iter().map(Entry::variable).collect::<anyhow::Result<Vec<_>>>()?;

@@ -5,14 +5,14 @@ mod named;
 mod rebuild;
 mod retire;
 
-use ::control::Reply;
-use ::control::subscriber::{Change, Subscriber};
 use clap::Subcommand;
 use cli_base::outcome::Outcome;
 use cli_base::output::Format;
 use client::broker::Broker;
 use client::target::Target;
 use project::permissions::OPERATOR;
+use protocol::Reply;
+use protocol::subscriber::{Change, Subscriber};
 
 use crate::commands::received::Received;
 use named::{NO_REASON, Named};

@@ -8,7 +8,7 @@ mod repairs;
 mod subscribers;
 
 use rig::travel::{OPERATOR, World};
-use rig::{checkout, each, run};
+use rig::{each, run};
 use serde_json::{Value, json};
 
 #[tokio::test]
@@ -62,20 +62,10 @@ async fn in_a_project_checks_use_its_files_and_not_the_installed_ones() {
 }
 
 #[tokio::test]
-async fn without_a_project_or_mesh_the_shop_is_used_with_a_notice() {
+async fn without_a_project_or_mesh_a_command_asks_for_a_project() {
     let world = World::new(&OPERATOR).await;
-    for line in ["graph", "check", "nats permissions --check", "contracts docs --asyncapi"] {
+    for line in ["graph", "check", "nats permissions --check", "contracts docs", "demo", "dev"] {
         let ran = run(world.command("elsewhere", line)).await;
-        assert!(
-            ran.code == 0 && ran.err.lines().count() == 1 && ran.err.contains("using the shop's"),
-            "{line}: {ran:?}"
-        );
-        if line.ends_with("--asyncapi") {
-            let committed = std::fs::read(checkout("events/asyncapi.json")).unwrap();
-            assert_eq!(
-                serde_json::from_str::<Value>(&ran.out).unwrap(),
-                serde_json::from_slice::<Value>(&committed).unwrap()
-            );
-        }
+        assert!(ran.code == 2 && ran.err.contains("name a project with --project"), "{line}: {ran:?}");
     }
 }

@@ -16,15 +16,15 @@ use fixtures::{
 use futures_util::{FutureExt, StreamExt};
 use project::nats::Declaration;
 use project::permissions::OPERATOR;
+use sagamesh_testkit::{Nats, NatsOptions, wait};
 use serde_json::{Value, json};
-use testkit::{Nats, NatsOptions, wait};
 
 #[tokio::test]
 async fn apply_creates_the_declared_assets_and_diff_detects_drift() {
     let declaration = declared();
     let (_nats, operator) = server(&declaration).await;
     assert!(!plan(&operator, &declaration).await.is_empty());
-    assert!(streams::apply(&operator, &declaration).await.unwrap().applied);
+    assert!(deploy::apply(&operator, &declaration).await.unwrap().applied);
     let after = plan(&operator, &declaration).await;
     assert!(after.is_empty(), "{after}");
 
@@ -35,7 +35,7 @@ async fn apply_creates_the_declared_assets_and_diff_detects_drift() {
     let drift = plan(&operator, &declaration).await;
     let expected = "  max_deliver: 3 -> -1";
     assert!(drift.to_string().contains(expected), "{drift}");
-    assert!(streams::apply(&operator, &declaration).await.unwrap().applied);
+    assert!(deploy::apply(&operator, &declaration).await.unwrap().applied);
     assert!(plan(&operator, &declaration).await.is_empty());
 }
 
@@ -43,11 +43,11 @@ async fn apply_creates_the_declared_assets_and_diff_detects_drift() {
 async fn apply_changes_nothing_if_any_change_would_lose_events() {
     let declaration = declared();
     let (_nats, operator) = server(&declaration).await;
-    streams::apply(&operator, &declaration).await.unwrap();
+    deploy::apply(&operator, &declaration).await.unwrap();
     let mut tighter = declaration.clone();
     tighter.stream.insert("max_age".into(), json!(1_000_000_000_u64));
     tighter.consumers.get_mut("orders").unwrap().insert("max_ack_pending".into(), json!(1));
-    let applied = streams::apply(&operator, &tighter).await.unwrap();
+    let applied = deploy::apply(&operator, &tighter).await.unwrap();
     assert!(!applied.applied);
     assert!(plan(&operator, &declaration).await.is_empty());
 }
@@ -56,7 +56,7 @@ async fn apply_changes_nothing_if_any_change_would_lose_events() {
 async fn an_undeclared_consumer_is_reported_unless_ephemeral() {
     let declaration = declared();
     let (_nats, operator) = server(&declaration).await;
-    streams::apply(&operator, &declaration).await.unwrap();
+    deploy::apply(&operator, &declaration).await.unwrap();
     for (name, config) in [
         ("reports", json!({ "name": "reports", "durable_name": "reports", "ack_policy": "explicit" })),
         ("reader", json!({ "name": "reader", "ack_policy": "none", "inactive_threshold": 60_000_000_000_u64 })),
@@ -64,7 +64,7 @@ async fn an_undeclared_consumer_is_reported_unless_ephemeral() {
         let request = json!({ "stream_name": "EVT", "config": config, "action": "create" });
         operator.api(&format!("CONSUMER.CREATE.EVT.{name}"), &request).await.unwrap();
     }
-    assert_eq!(streams::apply(&operator, &declaration).await.unwrap().plan.unknown_consumers, ["reports"]);
+    assert_eq!(deploy::apply(&operator, &declaration).await.unwrap().plan.unknown_consumers, ["reports"]);
     let after = plan(&operator, &declaration).await;
     assert_eq!(after.unknown_consumers, ["reports"]);
     assert!(!after.is_empty() && !after.changes_anything());
@@ -74,7 +74,7 @@ async fn an_undeclared_consumer_is_reported_unless_ephemeral() {
 async fn a_service_can_do_its_work_with_its_permissions() {
     let declaration = declared();
     let (nats, operator) = server(&declaration).await;
-    streams::apply(&operator, &declaration).await.unwrap();
+    deploy::apply(&operator, &declaration).await.unwrap();
     let orders = broker(&nats, "orders").await;
     let stored = orders.jetstream.publish("evt.orders.order_created.v1.7", "{}".into()).await.unwrap();
     assert_eq!(stored.await.unwrap().sequence, 1);
@@ -119,7 +119,7 @@ async fn a_forbidden_subject_is_refused_and_named_in_the_error() {
 async fn the_operator_cannot_publish_events() {
     let declaration = declared();
     let (_nats, operator) = server(&declaration).await;
-    streams::apply(&operator, &declaration).await.unwrap();
+    deploy::apply(&operator, &declaration).await.unwrap();
     for service in events::catalogue::names() {
         let event = format!("evt.{service}.anything.v1.7");
         let refused = operator.request(&event, b"{}".to_vec()).await.unwrap_err();
@@ -132,7 +132,7 @@ async fn the_operator_cannot_publish_events() {
 async fn the_operator_backs_the_stream_up_and_restores_it() {
     let declaration = declared();
     let (nats, operator) = server(&declaration).await;
-    streams::apply(&operator, &declaration).await.unwrap();
+    deploy::apply(&operator, &declaration).await.unwrap();
     publish_event(&broker(&nats, "orders").await, &operator, "evt.orders.order_created.v1.7").await;
 
     let inbox = operator.client.new_inbox();
@@ -168,7 +168,7 @@ async fn the_operator_backs_the_stream_up_and_restores_it() {
 #[tokio::test]
 async fn operational_events_are_republished_on_the_heartbeat_subject() {
     let (nats, operator) = server(&declared()).await;
-    streams::apply(&operator, &declared()).await.unwrap();
+    deploy::apply(&operator, &declared()).await.unwrap();
     let mut subscription = operator.client.subscribe("mesh.ops.orders").await.unwrap();
     round_trip(&operator.client).await;
     let event = json!({ "kind": "event", "service": "orders", "event": "RelayStalled" }).to_string();

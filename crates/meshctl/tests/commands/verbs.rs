@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use async_nats::jetstream;
 use caller::{Caller, answer_as, declared_users_only, restricted_server};
+use sagamesh_testkit::{Nats, NatsOptions};
 use serde_json::{Value, json};
-use testkit::{Nats, NatsOptions};
 
 /// The state of a check by name.
 fn state<'a>(findings: &'a Value, name: &str) -> &'a str {
@@ -130,7 +130,6 @@ async fn an_unreachable_mesh_exits_with_3_and_a_usage_error_with_2() {
     let caller = Caller::of(&nats);
     assert_eq!(caller.code(&["outbox", "status", "orders"]).await, 3, "no service runs");
     assert_eq!(caller.code(&["streams", "diff", "--dir", "/nonexistent"]).await, 2);
-    assert_eq!(caller.code(&["order"]).await, 2, "the address of orders is not known");
     assert_eq!(caller.code(&["nonsense"]).await, 2);
 }
 
@@ -162,13 +161,6 @@ async fn a_password_in_an_address_is_refused_and_never_printed() {
         assert_eq!(output.status.code(), Some(code), "{arguments:?}: {printed}");
         assert!(!printed.contains("secret"), "{arguments:?}: {printed}");
     }
-}
-
-#[tokio::test]
-async fn an_http_failure_names_the_service_and_the_cause() {
-    let caller = Caller { url: "nats://127.0.0.1:1".to_owned(), creds: None };
-    let (code, stderr) = caller.stderr_of(&["order", "--orders-url", "http://127.0.0.1:1"]).await;
-    assert!(code == 3 && stderr.contains("orders does not answer") && stderr.contains("refused"), "{code}: {stderr}");
 }
 
 /// Mocks an `orders` without dead letters, which replies to discovery on the subject `who`.

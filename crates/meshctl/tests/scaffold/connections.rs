@@ -6,9 +6,9 @@ use std::time::Instant;
 use futures_util::{StreamExt, stream};
 use rig::http::{self, reserve_port};
 use rig::{PATIENCE, Project, until};
+use sagamesh_testkit::{ChildProcess, Nats, NatsOptions, Postgres, PostgresOptions, wait};
 use serde_json::json;
 use sqlx::PgPool;
-use testkit::{ChildProcess, Nats, NatsOptions, Postgres, PostgresOptions, wait};
 
 use super::Generated;
 

@@ -5,8 +5,8 @@ mod rust;
 mod typescript;
 
 use rig::{Dev, Project, expect, until};
+use sagamesh_testkit::{Postgres, PostgresOptions};
 use serde_json::json;
-use testkit::{Postgres, PostgresOptions};
 
 /// A repository with these files, whose commands find the tools in the folder `bin` beside it.
 fn repository(files: &[(&str, &str)]) -> Project {

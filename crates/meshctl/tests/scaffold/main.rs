@@ -59,7 +59,7 @@ impl Generated {
         self.write("Cargo.lock", &lock);
         let is_dependency = |line: &&str| !line.is_empty() && !line.contains("/services/");
         let packages: BTreeSet<_> = built.lines().filter(is_dependency).map(|line| line.split(" (").next()).collect();
-        assert!(packages.len() < 272, "a service compiles itself and {} other packages", packages.len());
+        assert!(packages.len() < 271, "a service compiles itself and {} other packages", packages.len());
         let manifest: toml::Table = self.read("Cargo.toml").parse().unwrap();
         for package in manifest["profile"]["dev"]["package"].as_table().unwrap().keys().filter(|name| *name != "*") {
             assert!(tree.contains(&format!("\n{package} v")), "the project does not depend on {package}");
@@ -78,8 +78,8 @@ impl Generated {
                 manifest.push_str(&format!("{name} = {dependency}\n"));
             }
         }
-        manifest.push_str(&format!("shared-features.path = {:?}\n", checkout("crates/shared-features")));
-        manifest.push_str("mesh = { workspace = true, features = [\"testing\"] }\n");
+        manifest.push_str(&format!("sagamesh-shared-features.path = {:?}\n", checkout("crates/shared-features")));
+        manifest.push_str("sagamesh = { workspace = true, features = [\"testing\"] }\n");
         self.write("services/same-features/Cargo.toml", &manifest);
         self.write("services/same-features/lib.rs", "//! No code.\n");
     }
@@ -164,7 +164,7 @@ async fn a_new_project_runs_grows_and_is_joined_by_a_second_one() {
 
 /// With `BLESS=1`, regenerates two templates by running the example: its services' `describe` output, and a captured flow.
 async fn record(travel: &Generated, parent: &Path) {
-    let templates = checkout("crates/authoring/templates/travel");
+    let templates = checkout("crates/scaffold/templates/travel");
     // `init` wrote these from the descriptions that are being replaced.
     for generated in ["contracts", "nats", "helm"] {
         fs::remove_dir_all(travel.root.join(generated)).unwrap();
@@ -212,9 +212,9 @@ fn upcast(body: serde_json::Value) -> Result<serde_json::Value, String> {
 
 /// One declared step. The browser tests wait for it to be late.
 const FLOW: &str = r#"
-pub fn trip() -> contracts::Flow {
-    let step = contracts::Step::after::<TripRequested>().expect::<FlightBooked>().or::<FlightRefused>();
-    contracts::Flow::new::<TripRequested>("trip")
+pub fn trip() -> sagamesh_contracts::Flow {
+    let step = sagamesh_contracts::Step::after::<TripRequested>().expect::<FlightBooked>().or::<FlightRefused>();
+    sagamesh_contracts::Flow::new::<TripRequested>("trip")
         .step(step.within(std::time::Duration::from_secs(10)))
         .ends_with::<TripConfirmed>()
         .ends_with::<TripCancelled>()

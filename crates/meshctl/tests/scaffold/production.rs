@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
 use rig::{checkout, http, until};
+use sagamesh_testkit::wait::elapse;
 use serde_json::json;
-use testkit::wait::elapse;
 use uuid::Uuid;
 
 use super::Generated;
@@ -63,14 +63,14 @@ async fn in_rust() {
     let project = Generated::init(parent.path(), "till", "--service payments --no-sync");
     project.replace_first(
         "services/payments/Cargo.toml",
-        "mesh.workspace = true",
-        r#"mesh = { workspace = true, features = ["otlp"] }"#,
+        "sagamesh.workspace = true",
+        r#"sagamesh = { workspace = true, features = ["otlp"] }"#,
     );
     project.run(0, "meshctl new event PaymentRequested --service payments --no-sync");
     project.write("services/payments/migrations/0001_entry.sql", TABLE);
     project.write("services/payments/src/handlers.rs", include_str!("production/payments.rs.in"));
     let main = "services/payments/src/main.rs";
-    project.replace_first(main, "use mesh::Service;", "mod handlers;\n\nuse handlers::*;\nuse mesh::Service;");
+    project.replace_first(main, "use sagamesh::Service;", "mod handlers;\n\nuse handlers::*;\nuse sagamesh::Service;");
     let parts = r#"sqlx::migrate!()).post("/payments", RequestPayment).subscribe(NotePayment).subscribe_call(Charge)"#;
     project.replace_first(main, "sqlx::migrate!())", parts);
     project.run(0, "meshctl sync");

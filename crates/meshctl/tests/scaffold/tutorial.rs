@@ -16,9 +16,9 @@ use std::time::Duration;
 
 use rig::page::{Block, blocks, has_lines};
 use rig::{Dev, checkout};
+use sagamesh_testkit::wait;
 use serde_json::Value;
 use tempfile::TempDir;
-use testkit::wait;
 
 use super::Generated;
 

@@ -4,6 +4,5 @@
 #![expect(clippy::unwrap_used, reason = "a step of a test that fails is a failed test")]
 
 mod any_project;
-mod installed;
 mod server;
 mod verbs;

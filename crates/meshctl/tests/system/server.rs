@@ -23,16 +23,16 @@ use fixtures::{
 use futures_util::StreamExt;
 use meshctl::outcome::Failure;
 use project::permissions::OPERATOR;
+use sagamesh_testkit::install::HelmMajor;
+use sagamesh_testkit::{Nats, NatsCluster, NatsOptions, wait};
 use sandbox::users::nats_users;
 use serde_json::{Value, json};
-use testkit::install::HelmMajor;
-use testkit::{Nats, NatsCluster, NatsOptions, wait};
 use uuid::Uuid;
 
 /// The keys are those of `meshctl nats keys`, and the users are configured as the chart `mesh` does it.
 #[tokio::test]
 async fn the_helm_chart_configures_the_same_permissions() {
-    let home = testkit::scratch::dir("keys").unwrap();
+    let home = sagamesh_testkit::scratch::dir("keys").unwrap();
     let seeds = home.path().join("seeds");
     let keys = Command::new(env!("CARGO_BIN_EXE_meshctl")).args(["nats", "keys"]).arg(&seeds).output().unwrap();
     assert!(keys.status.success(), "{keys:?}");
@@ -75,7 +75,7 @@ async fn apply_on_a_cluster_preserves_the_number_of_replicas() {
     // An update sends all fields, so changing another field must preserve the number of replicas.
     let mut described = declaration.clone();
     described.stream.insert("description".into(), json!("in three copies"));
-    assert!(streams::apply(&broker, &described).await.unwrap().applied);
+    assert!(deploy::apply(&broker, &described).await.unwrap().applied);
     let config = broker.api("STREAM.INFO.EVT", &json!({})).await.unwrap()["config"].clone();
     assert_eq!((&config["description"], &config["num_replicas"]), (&json!("in three copies"), &json!(3)));
 }
@@ -92,7 +92,7 @@ async fn a_consumer_on_an_unavailable_server_is_not_treated_as_absent() {
     reports.extend([("name", json!("reports")), ("durable_name", json!("reports"))].map(|(k, v)| (k.to_owned(), v)));
     reports.insert("num_replicas".to_owned(), json!(1));
     declaration.consumers.insert("reports".to_owned(), reports);
-    assert!(streams::apply(&broker, &declaration).await.unwrap().applied);
+    assert!(deploy::apply(&broker, &declaration).await.unwrap().applied);
 
     let info = broker.api("CONSUMER.INFO.EVT.reports", &json!({})).await.unwrap();
     for node in cluster.nodes() {
@@ -102,7 +102,7 @@ async fn a_consumer_on_an_unavailable_server_is_not_treated_as_absent() {
     }
     // The other two elect leaders first.
     let refused = wait::until("the consumer to be missed", PATIENCE, || async {
-        match streams::plan(&broker, &declaration).await {
+        match deploy::plan(&broker, &declaration).await {
             Err(error) if error.to_string().ends_with("do not answer: reports") => Ok(error),
             seen => Err(format!("{seen:?}")),
         }
@@ -126,7 +126,7 @@ async fn mutual_tls_admits_only_a_client_with_a_certificate() {
     };
     let declaration = declared();
     let broker = connect(whole.clone()).await.unwrap();
-    assert!(streams::apply(&broker, &declaration).await.unwrap().applied);
+    assert!(deploy::apply(&broker, &declaration).await.unwrap().applied);
     connect(NatsTls::default()).await.unwrap_err();
     let saved_on_windows = |path: &Path| {
         let pem = std::fs::read_to_string(path).unwrap().replace('\n', "\r\n");
@@ -174,7 +174,7 @@ async fn polling_stops_when_an_operation_stalls() {
 async fn a_jetstream_domain_is_reached_from_a_leaf_node_with_the_generated_permissions() {
     let (hub, at_hub) = open_server(NatsOptions::new().hub()).await;
     let mut users = project::nats::Users { users: declared().users };
-    project::permissions::extend_to_domain(&mut users, &nats_rules::Api::of_domain("hub").unwrap());
+    project::permissions::extend_to_domain(&mut users, &protocol::nats::Api::of_domain("hub").unwrap());
     let leaf = hub.start_leaf(NatsOptions::new().users(nats_users(&users.users))).await.unwrap();
     let in_domain = async |user| {
         let nats_url = format!("{}?domain=hub", leaf.url());

@@ -51,7 +51,7 @@ fn environment() -> Environment<'static> {
     environment.add_filter("event_name", |event: &str| flows::display_name(event));
     environment.add_filter("json", |value: Value| serde_json::to_string_pretty(&value).unwrap_or_default());
     environment.add_function("is_dead_letter", |state: &str, reason: &str| flows::is_dead_letter(state, reason));
-    environment.add_global("reason_chars_max", control::act::TEXT_CHARS_MAX);
+    environment.add_global("reason_chars_max", protocol::act::TEXT_CHARS_MAX);
     // The addresses of the assets change with their content, so browsers can keep them.
     let mut hasher = DefaultHasher::new();
     ASSETS.map(|(name, _)| file(&format!("assets/{name}"))).hash(&mut hasher);

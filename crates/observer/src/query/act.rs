@@ -5,9 +5,9 @@ mod selection;
 mod wish;
 
 use async_trait::async_trait;
-use control::Request;
 use flows::operator::{Batch, OfferError, Services, Target};
 use futures_util::{StreamExt, TryStreamExt, stream};
+use protocol::Request;
 use uuid::Uuid;
 
 use crate::access::Caller;

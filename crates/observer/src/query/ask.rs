@@ -1,6 +1,6 @@
 //! Sends requests to the services, and turns their errors into the observer's.
 
-use control::{Request, View};
+use protocol::{Request, View};
 use serde::de::DeserializeOwned;
 use serde_json::json;
 

@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use control::View;
-use control::dead::{self, Filter, LIMIT_MAX, ListRequest, ShowRequest, StateFilter};
-use control::history::Subject;
-use control::subscriber::{PAUSED, Pause};
 use futures_util::future::join_all;
+use protocol::View;
+use protocol::dead::{self, Filter, LIMIT_MAX, ListRequest, ShowRequest, StateFilter};
+use protocol::history::Subject;
+use protocol::subscriber::{PAUSED, Pause};
 use serde::Deserialize;
 use sha2::{Digest, Sha256};
 use tokio::time::timeout;

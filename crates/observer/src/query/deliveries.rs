@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use contracts::catalogue::ServiceEntry;
-use control::dead::{Filter, ListRequest, StateFilter};
-use control::explain::{ExplainReply, ExplainRequest, Redrive};
-use control::history::Subject;
 use flows::{BlockedDelivery, Delivered, TimelineEvent};
 use futures_util::future::{join_all, try_join_all};
+use protocol::dead::{Filter, ListRequest, StateFilter};
+use protocol::explain::{ExplainReply, ExplainRequest, Redrive};
+use protocol::history::Subject;
+use sagamesh_contracts::catalogue::ServiceEntry;
 use uuid::Uuid;
 
 use super::history::{masked_act, of_discarded, of_redrive};

@@ -3,11 +3,11 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
-use control::act::Record;
-use control::saga::SagaState;
 use envelope::Timestamp;
 use flows::acts::Recorded;
 use flows::{Delivered, Timeline, TimelineEvent, Waits, display_name};
+use protocol::act::Record;
+use protocol::saga::SagaState;
 use uuid::Uuid;
 
 use super::deliveries::{Deliveries, shown_acts};

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use control::dead::Summary;
-use control::explain::Redrive;
-use control::history::{Entry, History, HistoryRequest, Subject};
+use protocol::dead::Summary;
+use protocol::explain::Redrive;
+use protocol::history::{Entry, History, HistoryRequest, Subject};
 use tokio::time::timeout;
 use uuid::Uuid;
 

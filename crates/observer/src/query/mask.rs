@@ -5,8 +5,8 @@
 
 use std::collections::BTreeSet;
 
+use capture::personal::{PersonalValues, Scope};
 use envelope::json::Json;
-use replay::personal::{PersonalValues, Scope};
 use uuid::Uuid;
 
 use crate::access::Caller;

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use control::View;
-use control::dead::{self, Filter, LIMIT_MAX, ListRequest};
-use control::history::Subject;
-use control::operation::{self, ShowRequest, Start, StartRequest};
+use protocol::View;
+use protocol::dead::{self, Filter, LIMIT_MAX, ListRequest};
+use protocol::history::Subject;
+use protocol::operation::{self, ShowRequest, Start, StartRequest};
 use tokio::time::Instant;
 use uuid::Uuid;
 

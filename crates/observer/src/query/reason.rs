@@ -1,6 +1,6 @@
 //! Checks the reason that an operator gives for an act.
 
-use control::act::TEXT_CHARS_MAX;
+use protocol::act::TEXT_CHARS_MAX;
 
 use crate::error::Error;
 

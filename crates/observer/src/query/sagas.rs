@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use control::saga::{SagaState, SagaStates};
 use flows::TimelineEvent;
 use futures_util::future::join_all;
+use protocol::saga::{SagaState, SagaStates};
 
 use super::mask::Mask;
 use crate::state::{Model, Observer};

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use contracts::catalogue::ServiceEntry;
 use futures_util::future::join_all;
+use sagamesh_contracts::catalogue::ServiceEntry;
 
 use super::subscriber::shown_pause;
 use crate::heartbeats::{Beat, Heartbeats};

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use control::subscriber::{self, Change, ListRequest, Pause, Resume, Subscriber};
+use protocol::subscriber::{self, Change, ListRequest, Pause, Resume, Subscriber};
 use tokio::time::timeout;
 
 use super::reason;

@@ -1,8 +1,8 @@
 //! Searches the stored events for `meshctl erase`. The observer may hold flows that the stream has dropped.
 
 use anyhow::Context;
+use capture::erasure::{Record, Search};
 use futures_util::TryStreamExt;
-use replay::erasure::{Record, Search};
 use uuid::Uuid;
 
 use super::Store;

@@ -1,9 +1,9 @@
 //! Answers the requests of `meshctl erase`.
 
 use anyhow::Context;
-use control::errors::describe;
+use capture::erasure::{self, Answer, Call, OBSERVER, Search};
 use futures_util::StreamExt;
-use replay::erasure::{self, Answer, Call, OBSERVER, Search};
+use protocol::errors::describe;
 
 use crate::state::Observer;
 

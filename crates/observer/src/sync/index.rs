@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
 use async_nats::Message;
-use control::errors::describe;
 use flows::index::{Query, Request, SUBJECT, Status};
 use futures_util::{StreamExt, TryStreamExt};
+use protocol::errors::describe;
 use serde::Serialize;
 
 use crate::state::Observer;

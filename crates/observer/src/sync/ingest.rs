@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use control::errors::describe;
+use protocol::errors::describe;
 
 use super::reader::{Batch, Continuity, Reader};
 use crate::clock;

@@ -8,7 +8,7 @@ use crate::service::{ABSENT, Design, Event, Kind, uses_rows};
 
 pub(crate) struct Checks<'a> {
     history: &'a History,
-    /// The entities whose lost history no recovery can know. `mesh::recovery` lists these limits.
+    /// The entities whose lost history no recovery can know. `sagamesh::recovery` lists these limits.
     unknowable: BTreeSet<usize>,
     /// The entities with an event that has not reached the stream. The others can then look as if a delivery had been parked.
     cut_short: BTreeSet<usize>,

@@ -1,4 +1,4 @@
-//! One replica's consumer loop, with the steps of `mesh::consumer` and none of its I/O.
+//! One replica's consumer loop, with the steps of `sagamesh::consumer` and none of its I/O.
 
 use std::pin::Pin;
 use std::time::Instant;

@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 
 use cli_base::json;
 use cli_base::outcome::Failure;
-use contracts::Roles;
-use contracts::catalogue::ServiceEntry;
+use sagamesh_contracts::Roles;
+use sagamesh_contracts::catalogue::ServiceEntry;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -138,7 +138,7 @@ impl ContractFiles {
     /// A schema, if it is there. The several ways to write an optional field are normalized, so that rules see only one.
     pub fn schema(&self, name: &str) -> anyhow::Result<Option<Value>> {
         let mut schema = self.json(name)?;
-        schema.iter_mut().for_each(contracts::contract::never_null);
+        schema.iter_mut().for_each(sagamesh_contracts::contract::never_null);
         Ok(schema)
     }
 

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use contracts::catalogue::ServiceEntry;
-use contracts::{Flow, Roles};
+use sagamesh_contracts::catalogue::ServiceEntry;
+use sagamesh_contracts::{Flow, Roles};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use control::endpoint::Endpoint;
+use protocol::endpoint::Endpoint;
 use serde_json::json;
 
 use super::*;
@@ -56,14 +56,14 @@ fn only_the_operator_and_the_observer_may_ask_for_an_act_and_neither_may_publish
     users.iter_mut().filter(|user| user.name != OPERATOR).for_each(|user| extend_to_every_role(user, "EVT"));
     users.push(observer("EVT"));
     let allowed = |subject: &str| {
-        let may = |user: &&User| user.permissions.publish.allow.iter().any(|it| nats_rules::covers(it, subject));
+        let may = |user: &&User| user.permissions.publish.allow.iter().any(|it| protocol::nats::covers(it, subject));
         Vec::from_iter(users.iter().filter(may).map(|user| user.name.as_str()))
     };
     for endpoint in [Endpoint::ActList, Endpoint::ActPreview, Endpoint::ActApply] {
         assert_eq!(allowed(&format!("mesh.ctl.orders.{}", endpoint.name())), [OPERATOR, OBSERVER], "{endpoint:?}");
     }
     assert_eq!(allowed("mesh.ctl.mesh-observer.index"), [OPERATOR, OBSERVER], "the index has every event");
-    for event in [control::act::EVENT, "order_cancelled"] {
+    for event in [protocol::act::EVENT, "order_cancelled"] {
         assert_eq!(allowed(&format!("evt.orders.{event}.v1.7")), ["orders"], "{event}");
     }
 }

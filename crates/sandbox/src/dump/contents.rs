@@ -1,6 +1,6 @@
 //! Sorts the entries that `pg_restore --list` prints into the stages of a restore, and reads its errors. No I/O.
 
-use testkit::install::Version;
+use sagamesh_testkit::install::Version;
 
 /// The kinds of entries that reach out of the sandbox, that only a superuser can restore, or that belong to the runtime.
 const LEFT_OUT: [&str; 11] = [

@@ -6,10 +6,10 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::Context;
+use capture::Missing;
 use cli_base::output::Progress;
-use replay::Missing;
+use sagamesh_testkit::Postgres;
 use sqlx::{AssertSqlSafe, Connection, PgConnection};
-use testkit::Postgres;
 use tokio::process::Command;
 
 use super::Dump;

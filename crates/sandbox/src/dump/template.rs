@@ -1,8 +1,8 @@
 //! The database into which a dump is restored once, with its locale, its settings and its roles. Each run gets a copy.
 
-use replay::Missing;
+use capture::Missing;
+use sagamesh_testkit::Postgres;
 use sqlx::{Connection, PgConnection};
-use testkit::Postgres;
 
 use super::database::{Database, Setting, identifier};
 use super::restore::{Archive, OTHER_BUILD};

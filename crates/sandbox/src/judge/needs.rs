@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use contracts::flow::Flow as Declaration;
+use capture::Services;
 use flows::graph::Graph;
 use project::catalogue::Catalogue;
-use replay::Services;
+use sagamesh_contracts::flow::Flow as Declaration;
 
 /// One kind of flow, with its way to success.
 #[derive(Debug)]

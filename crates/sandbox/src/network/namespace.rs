@@ -12,8 +12,8 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
+use sagamesh_testkit::{ChildProcess, Program, wait};
 use tempfile::TempDir;
-use testkit::{ChildProcess, Program, wait};
 
 use super::holder::HOLDER_COMMAND;
 use super::passage::{Forwarding, Half};
@@ -55,7 +55,7 @@ impl Namespace {
 
     async fn start(has_own_users: bool) -> anyhow::Result<Self> {
         let (unshare, nsenter) = (on_path("unshare")?, on_path("nsenter")?);
-        let sockets = testkit::scratch::dir("network")?;
+        let sockets = sagamesh_testkit::scratch::dir("network")?;
         let control = sockets.path().join(CONTROL);
         // The services keep their user, so their files keep their owner.
         let users: &[&str] = if has_own_users { &["--map-current-user", "--keep-caps"] } else { &[] };

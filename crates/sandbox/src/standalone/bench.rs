@@ -5,9 +5,9 @@ use std::fmt::Display;
 use std::time::Duration;
 
 use anyhow::Context;
+use capture::protocol::{Reply, Request};
+use capture::{Difference, Flow, Header, Options, Replayed, RunError, Sandbox, Services, StoredEvent};
 use cli_base::output::Live;
-use replay::protocol::{Reply, Request};
-use replay::{Difference, Flow, Header, Options, Replayed, RunError, Sandbox, Services, StoredEvent};
 
 use super::Incident;
 use super::pool::{Choice, Pool};
@@ -57,7 +57,7 @@ pub(super) fn first_difference(
     let in_rows = written.iter().filter_map(|(service, writes)| {
         Some(writes::differences([flow, &replayed.flow], service, expected.get(service)?, writes))
     });
-    replay::compare(flow, Some(header), replayed, services).into_iter().chain(in_rows.flatten()).next()
+    capture::compare(flow, Some(header), replayed, services).into_iter().chain(in_rows.flatten()).next()
 }
 
 /// Begins the name of each needed row of a table.

@@ -5,8 +5,8 @@
 
 use std::collections::BTreeSet;
 
+use capture::{Flow, state};
 use envelope::json::Json;
-use replay::{Flow, state};
 
 use super::bench::{Bench, name_of};
 use super::pool::{Choice, SMALL};

@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use anyhow::Context;
-use replay::StoredEvent;
+use capture::StoredEvent;
+use sagamesh_testkit::wait;
 use serde_json::Value;
 use sqlx::{AssertSqlSafe, PgConnection};
-use testkit::wait;
 
 use super::pool::Pool;
 use crate::diverted::{DIVERT, OutboxRow};

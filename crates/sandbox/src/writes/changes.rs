@@ -2,10 +2,10 @@
 
 use std::collections::HashMap;
 
+use capture::secrets::{Secrets, redact};
+use capture::state;
+use capture::writes::{Effect, WrittenRow};
 use envelope::json::Json;
-use replay::secrets::{Secrets, redact};
-use replay::state;
-use replay::writes::{Effect, WrittenRow};
 use serde_json::{Map, Value};
 use uuid::Uuid;
 

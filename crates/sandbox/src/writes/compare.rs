@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use capture::clock::{Clock, Drift};
+use capture::writes::{Effect, Writes, WrittenRow, WrittenTable};
+use capture::{Difference, Flow, StoredEvent, state};
 use envelope::json::Json;
-use replay::clock::{Clock, Drift};
-use replay::writes::{Effect, Writes, WrittenRow, WrittenTable};
-use replay::{Difference, Flow, StoredEvent, state};
 use serde_json::{Map, Value, json};
 use uuid::Uuid;
 

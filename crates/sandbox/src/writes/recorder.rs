@@ -1,7 +1,7 @@
 //! Reads what the triggers in one database have noted.
 
+use capture::writes::{Writes, WrittenTable};
 use envelope::json::Json;
-use replay::writes::{Writes, WrittenTable};
 use sqlx::PgConnection;
 use uuid::Uuid;
 

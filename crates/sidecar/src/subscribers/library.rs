@@ -5,7 +5,7 @@ use std::num::NonZeroU16;
 use std::ops::Range;
 
 use cli_base::toml_file::Located;
-use mesh::remote::Mode;
+use sagamesh::remote::Mode;
 use serde::Deserialize;
 use toml::Spanned;
 
@@ -235,7 +235,7 @@ pub(super) fn requests(file: &File) -> Result<BTreeMap<String, Requests>, Locate
 
 pub(super) fn cron((key, table): (&Spanned<String>, &CronTable)) -> Result<Cron, Located> {
     let (schedule, time_zone) = (table.schedule.get_ref(), table.time_zone.as_deref().unwrap_or("UTC"));
-    mesh::remote::check_schedule(schedule, time_zone).map_err(|problem| (table.schedule.span(), problem))?;
+    sagamesh::remote::check_schedule(schedule, time_zone).map_err(|problem| (table.schedule.span(), problem))?;
     Ok(Cron {
         name: name(key)?,
         schedule: schedule.clone(),

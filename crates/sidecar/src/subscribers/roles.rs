@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroU16;
 
 use cli_base::toml_file::Located;
-use contracts::Roles;
 use envelope::EventType;
+use sagamesh_contracts::Roles;
 use serde::Deserialize;
 use toml::Spanned;
 

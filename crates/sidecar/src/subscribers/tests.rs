@@ -120,7 +120,8 @@ fn a_damaged_file_is_valid_or_refused_at_one_of_its_lines() {
 
 #[test]
 fn a_duration_is_read_as_the_python_library_reads_it() {
-    let cases: serde_json::Value = include_str!("../../../../libraries/duration-cases.json").parse().unwrap();
+    let file = concat!(env!("CARGO_MANIFEST_DIR"), "/../../libraries/duration-cases.json");
+    let cases: serde_json::Value = std::fs::read_to_string(file).unwrap().parse().unwrap();
     for case in cases["texts"].as_array().unwrap() {
         let read = parse_duration(&Spanned::new(0..0, case["text"].as_str().unwrap().to_owned()));
         assert_eq!(read.ok(), case["ms"].as_u64().map(Duration::from_millis), "{case}");

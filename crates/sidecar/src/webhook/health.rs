@@ -4,11 +4,11 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use anyhow::{Context, anyhow};
-use control::status::{LibraryVersion, Versions};
 use futures_util::future::BoxFuture;
-use mesh::remote::{Condition, HealthCheck, PoolUse, ProgramHealth};
+use protocol::status::{LibraryVersion, Versions};
 use reqwest::header::{CONTENT_TYPE, HeaderMap};
 use reqwest::{Client, StatusCode, Url};
+use sagamesh::remote::{Condition, HealthCheck, PoolUse, ProgramHealth};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use uuid::Uuid;
 

@@ -8,7 +8,7 @@ use crate::account;
 use crate::error::{Error, Result};
 
 /// For root, when the account that runs PostgreSQL cannot enter root's own cache.
-const SYSTEM_CACHE: &str = "/var/cache/event-mesh";
+const SYSTEM_CACHE: &str = "/var/cache/sagamesh";
 
 /// The cache, made if need be.
 pub(crate) fn directory() -> Result<PathBuf> {
@@ -39,7 +39,7 @@ fn choose(variable: impl Fn(&str) -> Option<PathBuf>, root: bool) -> Result<Path
         return Ok(chosen);
     }
     let home = || variable("HOME").map(|home| home.join(".cache"));
-    match variable("XDG_CACHE_HOME").or_else(home).map(|caches| caches.join("event-mesh")) {
+    match variable("XDG_CACHE_HOME").or_else(home).map(|caches| caches.join("sagamesh")) {
         Some(usual) if !root || account::anyone_may_enter(&usual) => Ok(usual),
         _ if root => Ok(PathBuf::from(SYSTEM_CACHE)),
         _ => Err(Error::Unusable("there is no HOME for a cache: set TESTKIT_CACHE to a directory of yours".to_owned())),

@@ -21,8 +21,8 @@ const QUORUM_LIMIT: Duration = Duration::from_secs(60);
 /// A cluster of nats-servers on 127.0.0.1 with the same users. Each node can be stopped, killed and restarted.
 ///
 /// ```no_run
-/// # async fn example() -> testkit::Result<()> {
-/// use testkit::{NatsCluster, NatsOptions};
+/// # async fn example() -> sagamesh_testkit::Result<()> {
+/// use sagamesh_testkit::{NatsCluster, NatsOptions};
 ///
 /// let cluster = NatsCluster::start(3, NatsOptions::new()).await?;
 /// cluster.apply("nats").await?; // with three replicas

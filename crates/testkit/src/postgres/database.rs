@@ -37,8 +37,8 @@ pub struct TestDatabase {
 /// starts its own [`Postgres`].
 ///
 /// ```no_run
-/// # async fn example() -> testkit::Result<()> {
-/// let database = testkit::database("orders", |url| async move {
+/// # async fn example() -> sagamesh_testkit::Result<()> {
+/// let database = sagamesh_testkit::database("orders", |url| async move {
 ///     let pool = sqlx::PgPool::connect(&url).await?;
 ///     sqlx::raw_sql("create table orders (order_id uuid primary key)").execute(&pool).await?;
 ///     pool.close().await;

@@ -5,8 +5,8 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 
+use sagamesh_testkit::install::{self, HelmMajor};
 use tempfile::TempDir;
-use testkit::install::{self, HelmMajor};
 
 /// Makes a run of this test binary look for this nats-server version, or for `postgres` or `helm`, and print the result.
 const SEEKER: &str = "TESTKIT_TEST_SEEKER";

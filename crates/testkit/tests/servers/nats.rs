@@ -5,7 +5,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::time::Duration;
 
 use async_nats::jetstream;
-use testkit::{Error, Nats, NatsCluster, NatsIdentity, NatsOptions, NatsUser, StoreCopy, install, wait};
+use sagamesh_testkit::{Error, Nats, NatsCluster, NatsIdentity, NatsOptions, NatsUser, StoreCopy, install, wait};
 
 const STREAM: &str = r#"{ "name": "EVT", "subjects": ["evt.>"], "storage": "file", "num_replicas": 3,
     "duplicate_window": 120000000000, "allow_atomic": true }"#;

@@ -3,9 +3,9 @@
 use std::borrow::Cow;
 use std::time::Duration;
 
+use sagamesh_testkit::{Error, Postgres, PostgresOptions, TestDatabase, install, wait};
 use sqlx::error::DatabaseError;
 use sqlx::{Connection, PgConnection, PgPool, Row};
-use testkit::{Error, Postgres, PostgresOptions, TestDatabase, install, wait};
 
 async fn setting(connection: &mut PgConnection, name: &str) -> String {
     sqlx::query_scalar("select current_setting($1)").bind(name).fetch_one(connection).await.unwrap()
@@ -117,7 +117,7 @@ async fn a_role_enters_its_own_database_with_its_password_and_no_other() {
 
 #[tokio::test]
 async fn a_directory_of_the_caller_is_used_again() {
-    let home = testkit::scratch::dir("state").unwrap();
+    let home = sagamesh_testkit::scratch::dir("state").unwrap();
     // The account that runs PostgreSQL for root has to pass.
     std::fs::set_permissions(home.path(), std::os::unix::fs::PermissionsExt::from_mode(0o755)).unwrap();
     let options = || PostgresOptions::new().directory(home.path().join("postgres")).setting("work_mem", "5MB");
@@ -143,7 +143,7 @@ async fn a_wrong_setting_fails_at_once_with_the_server_log() {
 }
 
 async fn prepared() -> TestDatabase {
-    testkit::database("one table", |url| async move {
+    sagamesh_testkit::database("one table", |url| async move {
         let pool = PgPool::connect(&url).await?;
         sqlx::raw_sql("create table events (n int); insert into events values (1)").execute(&pool).await?;
         // The pool is not closed: a template is copied all the same.
@@ -180,10 +180,10 @@ async fn databases_are_copies_that_do_not_see_each_other_and_go_when_dropped() {
 
 #[tokio::test]
 async fn a_template_that_cannot_be_prepared_is_an_error_and_is_tried_again() {
-    let broken = testkit::database("retried", |_| async { Err("no such migration") }).await;
+    let broken = sagamesh_testkit::database("retried", |_| async { Err("no such migration") }).await;
     let shown = format!("{:?}", broken.unwrap_err());
     assert_eq!(shown, "cannot prepare the template database \"retried\": no such migration");
-    testkit::database("retried", |_| async { Ok::<_, String>(()) }).await.unwrap();
+    sagamesh_testkit::database("retried", |_| async { Ok::<_, String>(()) }).await.unwrap();
 }
 
 #[tokio::test]

@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
+use sagamesh_testkit::{ChildProcess, Error, Nats, NatsOptions, Postgres, PostgresOptions, Program, wait};
 use sqlx::{Connection, PgConnection};
-use testkit::{ChildProcess, Error, Nats, NatsOptions, Postgres, PostgresOptions, Program, wait};
 
 /// The timeout of every wait; only a failing test reaches it.
 const LIMIT: Duration = Duration::from_secs(60);
@@ -147,7 +147,7 @@ const VICTIM: &str = "TESTKIT_TEST_VICTIM";
 async fn be_the_victim(end: &str) {
     let postgres = Postgres::start(PostgresOptions::new()).await.unwrap();
     let nats = Nats::start(NatsOptions::new()).await.unwrap();
-    let database = testkit::database("victim", |_| async { Ok::<_, String>(()) }).await.unwrap();
+    let database = sagamesh_testkit::database("victim", |_| async { Ok::<_, String>(()) }).await.unwrap();
     let stubborn = ChildProcess::spawn(shell("trap '' TERM INT QUIT; sleep 600 & echo $!; wait; wait")).unwrap();
     let mut session = PgConnection::connect(&postgres.url("postgres")).await.unwrap();
     let backend: i32 = sqlx::query_scalar("select pg_backend_pid()").fetch_one(&mut session).await.unwrap();
@@ -157,7 +157,7 @@ async fn be_the_victim(end: &str) {
     for pid in [postgres.pid(), nats.pid(), stubborn.pid(), backend.unsigned_abs(), shared.unsigned_abs()] {
         println!("\nvictim pid {pid}");
     }
-    let scratch = testkit::scratch::dir("mine").unwrap();
+    let scratch = sagamesh_testkit::scratch::dir("mine").unwrap();
     for directory in [postgres.data_directory(), nats.store_dir(), scratch.path().parent().unwrap().to_owned()] {
         println!("\nvictim directory {}", directory.display());
     }

@@ -3,7 +3,7 @@
 mod order;
 mod part;
 
-use contracts::{Flow, Step};
+use sagamesh_contracts::{Flow, Step};
 
 pub use order::*;
 pub use part::*;

@@ -1,6 +1,6 @@
 //! The events about a whole order.
 
-use contracts::Event;
+use sagamesh_contracts::Event;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;

@@ -1,6 +1,6 @@
 //! The events about one seller's part of an order. Each part has a key of its own, so a part that fails holds back no other.
 
-use contracts::Event;
+use sagamesh_contracts::Event;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;

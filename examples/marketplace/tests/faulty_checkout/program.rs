@@ -4,7 +4,7 @@
 mod requests;
 
 use marketplace::*;
-use mesh::prelude::*;
+use sagamesh::prelude::*;
 use uuid::Uuid;
 
 fn has(bug: &str) -> bool {

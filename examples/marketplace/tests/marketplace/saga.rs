@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use marketplace::*;
-use mesh::testing::SagaTest;
+use sagamesh::testing::SagaTest;
 use uuid::Uuid;
 
 use crate::order::Order;
@@ -62,8 +62,8 @@ fn the_deadline_undoes_both_joins_and_a_payout_that_follows_it() -> anyhow::Resu
 #[tokio::test]
 async fn the_largest_order_fits() -> anyhow::Result<()> {
     let shares = (0..1_000).map(|number| Share { seller: format!("{number:024}"), cents: u32::MAX }).collect();
-    let service = mesh::Service::new("checkout", "test", sqlx::migrate::Migrator::DEFAULT).saga::<Order>();
-    let (_database, bed) = mesh::testing::TestBed::start(service).await?;
+    let service = sagamesh::Service::new("checkout", "test", sqlx::migrate::Migrator::DEFAULT).saga::<Order>();
+    let (_database, bed) = sagamesh::testing::TestBed::start(service).await?;
     bed.deliver(&OrderPlaced { order_id: ORDER, shares }).await?;
     bed.deliver(&OrderAccepted { order_id: ORDER }).await?;
     assert_eq!(bed.published::<PartOffered>().await?.len(), 1_000);

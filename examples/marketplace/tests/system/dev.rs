@@ -1,8 +1,8 @@
 //! A run of `meshctl dev` with the mock bank.
 
 use rig::{Dev, PATIENCE, Project, Ran, http};
+use sagamesh_testkit::wait;
 use serde_json::{Value, json};
-use testkit::wait;
 
 pub(crate) struct Market {
     pub(crate) dev: Dev,

@@ -6,11 +6,11 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use marketplace::*;
-use mesh::prelude::*;
-use mesh::testing::{self, TestBed};
+use sagamesh::prelude::*;
+use sagamesh::testing::{self, TestBed};
+use sagamesh_testkit::{Postgres, PostgresOptions};
 use serde_json::{Value, json};
 use sqlx::{AssertSqlSafe, Connection, PgConnection, PgPool};
-use testkit::{Postgres, PostgresOptions};
 
 use crate::explore::project_of;
 use crate::order::Order;

@@ -1,7 +1,7 @@
 //! Repeats the application's requests from their events. Without this, a replay would lack the booking's row.
 
-use mesh::{Redo, Replay, StoredEvent, Tx};
 use rentals::{BookingCancelled, BookingExpired, BookingRequested, PAY_WITHIN};
+use sagamesh::{Redo, Replay, StoredEvent, Tx};
 
 pub(super) struct Requests;
 

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-use testkit::{ChildProcess, Nats, NatsOptions, Program, TestDatabase, wait};
+use sagamesh_testkit::{ChildProcess, Nats, NatsOptions, Program, TestDatabase, wait};
 use uuid::Uuid;
 
 use crate::gateway::{DECLINED, FAILING, Gateway, HELD, PROMPT, SLOW, TOO_LATE};
@@ -37,7 +37,8 @@ impl World {
     }
 
     async fn with_consumers(edit: fn(String) -> String) -> Self {
-        let (nats, declared) = (Nats::start(NatsOptions::new()).await.unwrap(), testkit::scratch::dir("nats").unwrap());
+        let (nats, declared) =
+            (Nats::start(NatsOptions::new()).await.unwrap(), sagamesh_testkit::scratch::dir("nats").unwrap());
         let example = Path::new(env!("CARGO_MANIFEST_DIR"));
         fs::create_dir(declared.path().join("consumers")).unwrap();
         fs::copy(example.join("../../nats/stream.json"), declared.path().join("stream.json")).unwrap();
@@ -102,7 +103,7 @@ async fn migrated(name: &'static str, path: &'static str) -> TestDatabase {
         anyhow::ensure!(child.wait_exit(PATIENCE).await?.success(), "{}", child.log_tail(10));
         Ok(())
     };
-    testkit::database(name, migrate).await.unwrap()
+    sagamesh_testkit::database(name, migrate).await.unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -9,8 +9,8 @@ use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
 use axum::routing::post;
 use axum::{Json, Router};
+use sagamesh_testkit::wait;
 use serde_json::{Value, json};
-use testkit::wait;
 use tokio::net::TcpListener;
 use uuid::Uuid;
 

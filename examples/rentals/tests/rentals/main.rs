@@ -6,9 +6,9 @@ mod gateway;
 mod project;
 
 use rig::{PATIENCE, http};
+use sagamesh_testkit::wait;
 use serde_json::json;
 use sqlx::PgPool;
-use testkit::wait;
 use uuid::Uuid;
 
 /// The client of the application `bookings`.

@@ -4,9 +4,9 @@ use std::fs;
 
 use rig::{Dev, Project, each, http};
 use rustix::process::Signal;
+use sagamesh_testkit::wait;
 use serde_json::Value;
 use sqlx::PgPool;
-use testkit::wait;
 use uuid::Uuid;
 
 use crate::gateway::{Gateway, HELD, PROMPT};
@@ -15,7 +15,8 @@ use crate::{Bookings, PATIENCE, count, until_count};
 async fn start(gateway: &Gateway) -> Dev {
     let project = Project::at(env!("CARGO_MANIFEST_DIR"));
     let home = project.home.path().to_owned();
-    let packages = testkit::install::python_packages(include_str!("../../receipts/requirements.txt")).await.unwrap();
+    let packages =
+        sagamesh_testkit::install::python_packages(include_str!("../../receipts/requirements.txt")).await.unwrap();
     fs::write(home.join("sitecustomize.py"), include_str!("kill_before_ack.py")).unwrap();
     let project = project
         .env("PYTHONPATH", std::env::join_paths([&home, &packages]).unwrap())

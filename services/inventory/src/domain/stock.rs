@@ -27,12 +27,6 @@ pub(crate) struct Level {
     pub(crate) reserved: i64,
 }
 
-impl From<&Stock> for Level {
-    fn from(stock: &Stock) -> Self {
-        Self { sku: stock.sku.clone(), on_hand: stock.on_hand, reserved: stock.reserved }
-    }
-}
-
 /// Why a count or a restock is refused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum StockRefused {

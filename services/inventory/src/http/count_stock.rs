@@ -2,19 +2,15 @@
 
 use axum::routing::MethodRouter;
 use events::Sku;
-use mesh::Mesh;
-use mesh::http::{BearerToken, FieldError, put};
-use mesh::prelude::*;
+use sagamesh::Mesh;
+use sagamesh::http::{BearerToken, FieldError, Path, put};
+use sagamesh::prelude::*;
 use serde::Deserialize;
 use utoipa::ToSchema;
 
 use super::view::StockView;
 use crate::domain::{Stock, StockRefused};
 use crate::store::stock;
-
-/// Sets the number of units of a SKU on hand. The first count creates the SKU.
-#[derive(Debug)]
-pub struct CountStock;
 
 /// The result of a stock count.
 #[derive(Debug, Clone, Deserialize, ToSchema)]
@@ -44,24 +40,20 @@ pub(super) fn route(token: &BearerToken) -> MethodRouter<Mesh> {
     token.guard(put(CountStock))
 }
 
-impl Operation for CountStock {
-    const NAME: &'static str = "count-stock";
-    type Path = Sku;
-    type Body = Count;
-
-    async fn execute(&self, tx: &mut Tx, sku: Sku, count: Count) -> Result<Reply, Problem> {
-        match stock::lock(&mut *tx, &sku).await? {
-            Some(stock) => {
-                let counted = stock.counted(count.on_hand).map_err(refused)?;
-                stock::update(&mut *tx, &counted).await?;
-                Ok(Reply::ok(&StockView::from(&counted)))
-            }
-            None => {
-                let location = format!("/stock/{sku}");
-                let counted = Stock::unknown(sku).counted(count.on_hand).map_err(refused)?;
-                stock::insert(&mut *tx, &counted).await?;
-                Ok(Reply::created(location, &StockView::from(&counted)))
-            }
+/// Sets the number of units of a SKU on hand. The first count creates the SKU.
+#[operation("count-stock")]
+pub async fn count_stock(tx: &mut Tx, Path(sku): Path<Sku>, count: Count) -> Result<Reply, Problem> {
+    match stock::lock(&mut *tx, &sku).await? {
+        Some(stock) => {
+            let counted = stock.counted(count.on_hand).map_err(refused)?;
+            stock::update(&mut *tx, &counted).await?;
+            Ok(Reply::ok(&StockView::from(&counted)))
+        }
+        None => {
+            let location = format!("/stock/{sku}");
+            let counted = Stock::unknown(sku).counted(count.on_hand).map_err(refused)?;
+            stock::insert(&mut *tx, &counted).await?;
+            Ok(Reply::created(location, &StockView::from(&counted)))
         }
     }
 }

@@ -2,19 +2,15 @@
 
 use axum::routing::MethodRouter;
 use events::Sku;
-use mesh::Mesh;
-use mesh::http::{BearerToken, FieldError, post};
-use mesh::prelude::*;
+use sagamesh::Mesh;
+use sagamesh::http::{BearerToken, FieldError, Path, post};
+use sagamesh::prelude::*;
 use serde::Deserialize;
 use utoipa::ToSchema;
 
 use super::read::no_such_sku;
 use super::view::StockView;
 use crate::store::stock;
-
-/// Adds units to the stock of a SKU.
-#[derive(Debug)]
-pub struct Restock;
 
 /// A delivery to the warehouse.
 #[derive(Debug, Clone, Deserialize, ToSchema)]
@@ -40,17 +36,13 @@ pub(super) fn route(token: &BearerToken) -> MethodRouter<Mesh> {
     token.guard(post(Restock))
 }
 
-impl Operation for Restock {
-    const NAME: &'static str = "restock";
-    type Path = Sku;
-    type Body = Delivery;
-
-    async fn execute(&self, tx: &mut Tx, sku: Sku, delivery: Delivery) -> Result<Reply, Problem> {
-        let stock = stock::lock(&mut *tx, &sku).await?.ok_or_else(|| no_such_sku(&sku))?;
-        let restocked = stock
-            .restocked(delivery.quantity)
-            .map_err(|refused| Problem::invalid(vec![FieldError::new("quantity", refused.to_string())]))?;
-        stock::update(&mut *tx, &restocked).await?;
-        Ok(Reply::ok(&StockView::from(&restocked)))
-    }
+/// Adds units to the stock of a SKU.
+#[operation("restock")]
+pub async fn restock(tx: &mut Tx, Path(sku): Path<Sku>, delivery: Delivery) -> Result<Reply, Problem> {
+    let stock = stock::lock(&mut *tx, &sku).await?.ok_or_else(|| no_such_sku(&sku))?;
+    let restocked = stock
+        .restocked(delivery.quantity)
+        .map_err(|refused| Problem::invalid(vec![FieldError::new("quantity", refused.to_string())]))?;
+    stock::update(&mut *tx, &restocked).await?;
+    Ok(Reply::ok(&StockView::from(&restocked)))
 }

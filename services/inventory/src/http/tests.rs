@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use mesh::testing::TestBed;
 use reqwest::{Response, StatusCode};
+use sagamesh::testing::TestBed;
+use sagamesh_testkit::TestDatabase;
 use serde_json::{Value, json};
-use testkit::TestDatabase;
 use tokio::task::JoinSet;
 
 use super::openapi;
@@ -52,7 +52,7 @@ async fn any_request_body_succeeds_or_gets_a_client_error() {
     for (method, path, good) in
         [("PUT", "/stock/cup", json!({ "on_hand": 5 })), ("POST", "/stock/cup/restocks", json!({ "quantity": 3 }))]
     {
-        for body in testkit::bodies::variations(&good) {
+        for body in sagamesh_testkit::bodies::variations(&good) {
             let shown = String::from_utf8_lossy(&body).chars().take(300).collect::<String>();
             let request = caller.request(method, path).header("content-type", "application/json").body(body);
             let status = request.send().await.unwrap().status();
@@ -191,9 +191,9 @@ async fn stock_has_the_documented_fields() {
 #[tokio::test]
 async fn with_a_token_only_its_holder_changes_the_stock() {
     const TOKEN: &str = "0123456789abcdef";
-    let routes = super::guarded_routes(&mesh::http::BearerToken::new("INVENTORY_API_TOKEN", Some(TOKEN)));
+    let routes = super::guarded_routes(&sagamesh::http::BearerToken::new("INVENTORY_API_TOKEN", Some(TOKEN)));
     let database = crate::testing::database().await;
-    let service = mesh::Service::new("inventory", "test", sqlx::migrate!()).routes(routes);
+    let service = sagamesh::Service::new("inventory", "test", sqlx::migrate!()).routes(routes);
     let mut bed = TestBed::new(service, database.pool().clone());
     let caller = Caller::new(bed.router().unwrap()).await;
     for (method, path, body) in

@@ -1,13 +1,11 @@
 //! The SQL for the `reservation` table, which holds each order's reservation state.
 
-use std::collections::HashSet;
-
 use sqlx::PgExecutor;
 use sqlx::types::Json;
 use uuid::Uuid;
 
 use super::changed;
-use crate::domain::{Demand, Held, Level, Reservation};
+use crate::domain::{Demand, Held, Reservation};
 
 /// A row of `reservation`.
 #[derive(Debug)]
@@ -65,32 +63,6 @@ pub async fn insert(connection: impl PgExecutor<'_>, order_id: Uuid, reservation
     Ok(())
 }
 
-/// Records the lines of the orders that have no reservation row yet, and returns their ids. This is the batch form of the
-/// decision that [`on`](crate::domain::on) makes for a new order. Existing rows are unchanged.
-///
-/// # Errors
-/// When the statement fails.
-pub async fn note_new(connection: impl PgExecutor<'_>, orders: &[(Uuid, Demand)]) -> sqlx::Result<HashSet<Uuid>> {
-    let (order_ids, demands): (Vec<Uuid>, Vec<Json<&Demand>>) =
-        orders.iter().map(|(order_id, demand)| (*order_id, Json(demand))).unzip();
-    // Rows are inserted in id order, so concurrent transactions may wait for each other but cannot deadlock.
-    let noted = sqlx::query_scalar!(
-        r#"
-        insert into reservation (order_id, state, lines)
-        select order_id, 'noted', lines
-        from unnest($1::uuid[], $2::jsonb[]) as new (order_id, lines)
-        order by order_id
-        on conflict (order_id) do nothing
-        returning order_id
-        "#,
-        &order_ids,
-        &demands as _,
-    )
-    .fetch_all(connection)
-    .await?;
-    Ok(noted.into_iter().collect())
-}
-
 /// Moves an order that this transaction has locked from one state to the next.
 ///
 /// # Errors
@@ -101,23 +73,12 @@ pub async fn advance(
     from: &Reservation,
     to: &Reservation,
 ) -> sqlx::Result<()> {
-    advance_by_stock(connection, order_id, from, to, None).await
-}
-
-/// Like [`advance`], and also records the stock levels that the decision was based on. Only a capture reads them.
-pub(crate) async fn advance_by_stock(
-    connection: impl PgExecutor<'_>,
-    order_id: Uuid,
-    from: &Reservation,
-    to: &Reservation,
-    seen: Option<&[Level]>,
-) -> sqlx::Result<()> {
     let Columns { state, reservation_id, lines } = Columns::of(to);
     let done = sqlx::query!(
         r#"
         update reservation
         set state = $3, reservation_id = coalesce($4, reservation_id), lines = coalesce($5, lines),
-            stock_seen = coalesce($6, stock_seen), version = version + 1, updated_at = now()
+            version = version + 1, updated_at = now()
         where order_id = $1 and state = $2
         "#,
         order_id,
@@ -125,20 +86,10 @@ pub(crate) async fn advance_by_stock(
         state,
         reservation_id,
         lines as _,
-        seen.map(Json) as _,
     )
     .execute(connection)
     .await?;
     changed(done.rows_affected(), 1)
-}
-
-/// The stock levels that an order's reservation was decided on, if they were recorded.
-pub(crate) async fn stock_seen(connection: impl PgExecutor<'_>, order_id: Uuid) -> sqlx::Result<Option<Vec<Level>>> {
-    let seen = sqlx::query_scalar!(
-        r#"select stock_seen as "seen: Json<Vec<Level>>" from reservation where order_id = $1"#,
-        order_id
-    );
-    Ok(seen.fetch_optional(connection).await?.flatten().map(|Json(seen)| seen))
 }
 
 /// A reservation as columns.

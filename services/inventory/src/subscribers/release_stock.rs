@@ -1,13 +1,13 @@
 //! Releases the stock of a cancelled order, or blocks the reservation if it has not happened yet.
 
 use events::{InventoryReleased, OrderCancelled};
-use mesh::prelude::*;
+use sagamesh::prelude::*;
 
 use crate::domain::Input;
 use crate::settlement::apply;
 
 /// The reaction to [`OrderCancelled`].
 #[subscriber("release-stock", publishes![InventoryReleased])]
-pub async fn release_stock(tx: &mut Tx, received: Received<OrderCancelled>) -> Result<Handled, Failure> {
-    apply(tx, &received.metadata, received.event.order_id, Input::OrderCancelled).await
+pub async fn release_stock(tx: &mut Tx, event: OrderCancelled) -> Result<Handled, Failure> {
+    apply(tx, event.order_id, Input::OrderCancelled).await
 }

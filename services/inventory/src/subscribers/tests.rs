@@ -5,9 +5,9 @@ use events::{
     CancelReason, Currency, FailureReason, InventoryFailed, InventoryReleased, InventoryReserved, Money,
     OrderCancelled, OrderCreated, OrderLine, PaymentProcessed, Shortage, StockLine,
 };
-use mesh::testing::{Declared, TestBed, conformance, message};
-use mesh::{BatchSubscriber as _, DeadReason, Subscriber as _, Verdict};
-use testkit::TestDatabase;
+use sagamesh::testing::{Declared, TestBed, conformance, message};
+use sagamesh::{DeadReason, Subscriber as _, Verdict};
+use sagamesh_testkit::TestDatabase;
 use uuid::Uuid;
 
 use super::{NoteOrder, ReleaseStock, ReserveStock};

@@ -214,7 +214,7 @@ mod tests {
     /// The test server requires STARTTLS, and has a certificate from a private CA.
     #[tokio::test]
     async fn starttls_is_taken_when_offered_and_a_private_authority_can_be_trusted() {
-        let (smtp, files) = testkit::Smtp::start_with_starttls().await.unwrap();
+        let (smtp, files) = sagamesh_testkit::Smtp::start_with_starttls().await.unwrap();
         let saved_on_windows = files.authority.with_extension("crt");
         let pem = std::fs::read_to_string(&files.authority).unwrap().replace('\n', "\r\n");
         std::fs::write(&saved_on_windows, pem).unwrap();

@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use events::{CancelReason, Currency, Money, OrderCancelled, OrderConfirmed, OrderCreated, OrderLine, RefundIssued};
 use events::{RefundReason, Sku};
+use sagamesh_testkit::smtp::Conduct;
+use sagamesh_testkit::{Smtp, wait};
 use serde_json::json;
-use testkit::smtp::Conduct;
-use testkit::{Smtp, wait};
 use uuid::Uuid;
 
 use world::{PATIENCE, World};
@@ -225,7 +225,7 @@ async fn a_permanent_refusal_is_dead_lettered_and_a_temporary_one_retried() {
 #[tokio::test]
 async fn the_file_transport_writes_one_file_per_event() {
     let world = World::start().await;
-    let directory = testkit::scratch::dir("mails").unwrap();
+    let directory = sagamesh_testkit::scratch::dir("mails").unwrap();
     let running = world.run_into(directory.path()).await;
     world.publish(&created(), CREATED, "a").await;
     world.publish(&confirmed(), CONFIRMED, "a").await;

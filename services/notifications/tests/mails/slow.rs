@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use envelope::Timestamp;
-use mesh::Failure;
 use notifications::domain::{News, Notice};
 use notifications::mail::Post;
 use notifications::settings::{Settings, Transport};
+use sagamesh::Failure;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Notify, Semaphore};

@@ -8,12 +8,12 @@ use async_nats::jetstream::consumer::PullConsumer;
 use async_nats::{HeaderMap, HeaderValue, jetstream};
 use envelope::Event;
 use futures_util::TryStreamExt;
-use mesh::config::ProcessConfig;
-use mesh::testing::{RunningKv, message};
 use notifications::Settings;
 use notifications::settings::Transport;
+use sagamesh::config::ProcessConfig;
+use sagamesh::testing::{RunningKv, message};
+use sagamesh_testkit::{Nats, NatsOptions, Smtp, wait};
 use serde_json::Value;
-use testkit::{Nats, NatsOptions, Smtp, wait};
 use uuid::Uuid;
 
 /// The timeout of every wait; only a failing test reaches it.
@@ -73,7 +73,7 @@ impl World {
 
     /// Waits until everything on the stream is acknowledged.
     pub(crate) async fn until_acknowledged(&self) {
-        let stream = self.jetstream().await.get_stream_no_info(mesh::STREAM).await.unwrap();
+        let stream = self.jetstream().await.get_stream_no_info(sagamesh::STREAM).await.unwrap();
         wait::until("acknowledgements", PATIENCE, || async {
             let consumer: PullConsumer = stream.get_consumer(SERVICE).await.unwrap();
             let info = consumer.cached_info();

@@ -2,19 +2,15 @@
 
 use axum::routing::MethodRouter;
 use events::OrderCancelled;
-use mesh::Mesh;
-use mesh::http::post;
-use mesh::prelude::*;
+use sagamesh::Mesh;
+use sagamesh::http::{Path, post};
+use sagamesh::prelude::*;
 use uuid::Uuid;
 
 use super::read::no_such_order;
 use super::view::OrderView;
 use crate::domain::{Input, Status};
 use crate::settlement::{COMPENSATION, Settlement, settle};
-
-/// Cancels a pending order because its customer asks for it. Asking again changes and publishes nothing.
-#[derive(Debug)]
-pub struct CancelOrder;
 
 /// Cancel a pending order
 ///
@@ -30,25 +26,20 @@ pub(super) fn route() -> MethodRouter<Mesh> {
     post(CancelOrder)
 }
 
-impl Operation for CancelOrder {
-    const NAME: &'static str = "cancel-order";
-    const PUBLISHES: Publishes = publishes![OrderCancelled];
-    type Path = Uuid;
-    type Body = NoBody;
-
-    async fn execute(&self, tx: &mut Tx, order_id: Uuid, _: NoBody) -> Result<Reply, Problem> {
-        match settle(tx, order_id, Input::CustomerCancel).await? {
-            Settlement::Cancelled(order) => {
-                tx.compensates(COMPENSATION);
-                Ok(Reply::ok(&OrderView::from(&order)))
-            }
-            Settlement::Kept(order, _) if matches!(order.status, Status::Cancelled(_)) => {
-                Ok(Reply::ok(&OrderView::from(&order)))
-            }
-            Settlement::Kept(..) | Settlement::Confirmed => {
-                Err(Problem::conflict("the order is confirmed, it can no longer be cancelled"))
-            }
-            Settlement::Unknown(order_id) => Err(no_such_order(order_id)),
+/// Cancels a pending order because its customer asks for it. Asking again changes and publishes nothing.
+#[operation("cancel-order", publishes![OrderCancelled])]
+pub async fn cancel_order(tx: &mut Tx, Path(order_id): Path<Uuid>) -> Result<Reply, Problem> {
+    match settle(tx, order_id, Input::CustomerCancel).await? {
+        Settlement::Cancelled(order) => {
+            tx.compensates(COMPENSATION);
+            Ok(Reply::ok(&OrderView::from(&order)))
         }
+        Settlement::Kept(order, _) if matches!(order.status, Status::Cancelled(_)) => {
+            Ok(Reply::ok(&OrderView::from(&order)))
+        }
+        Settlement::Kept(..) | Settlement::Confirmed => {
+            Err(Problem::conflict("the order is confirmed, it can no longer be cancelled"))
+        }
+        Settlement::Unknown(order_id) => Err(no_such_order(order_id)),
     }
 }

@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use events::{InventoryReserved, OrderCancelled, OrderCreated, StockLine};
-use mesh::testing::TestBed;
 use reqwest::{Response, StatusCode};
+use sagamesh::testing::TestBed;
+use sagamesh_testkit::TestDatabase;
 use serde_json::{Value, json};
-use testkit::TestDatabase;
 use uuid::Uuid;
 
 use super::openapi;
@@ -77,7 +77,8 @@ async fn a_client_that_waits_gets_the_confirmed_order() {
     let (_database, bed, caller) = served().await;
     let waiting = tokio::spawn(caller.request("POST", "/orders").header("prefer", "wait=60").json(&draft()).send());
     let placed = || async { bed.published::<OrderCreated>().await.unwrap().pop().ok_or("none yet") };
-    let (_, created) = testkit::wait::until("the order", std::time::Duration::from_secs(60), placed).await.unwrap();
+    let (_, created) =
+        sagamesh_testkit::wait::until("the order", std::time::Duration::from_secs(60), placed).await.unwrap();
     let lines = created.lines.into_iter().map(|line| StockLine { sku: line.sku, quantity: line.quantity }).collect();
     bed.deliver(&InventoryReserved { order_id: created.order_id, reservation_id: Uuid::from_u128(1), lines })
         .await
@@ -94,7 +95,7 @@ async fn a_client_that_waits_gets_the_confirmed_order() {
 async fn any_request_body_succeeds_or_gets_a_client_error() {
     let (_database, bed, caller) = served().await;
     let mut placed = 0;
-    for body in testkit::bodies::variations(&draft()) {
+    for body in sagamesh_testkit::bodies::variations(&draft()) {
         let shown = String::from_utf8_lossy(&body).chars().take(300).collect::<String>();
         let request = caller.request("POST", "/orders").header("content-type", "application/json").body(body);
         let response = request.send().await.unwrap();

@@ -1,57 +1,19 @@
 //! Queries on flow deadlines, which use the database's clock.
 
+use envelope::Timestamp;
 use sqlx::{PgExecutor, PgPool};
 use uuid::Uuid;
 
-use crate::domain::Order;
-
-/// An open flow whose deadline has passed.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct OverdueFlow {
-    /// The order that started the flow.
-    pub order_id: Uuid,
-    /// The event that started the flow.
-    pub created_event_id: Uuid,
-}
-
-/// Locks the longest-overdue flow and its order until the transaction ends, skipping locked flows and those in `failed`. The
-/// order may have ended in the meantime, so check its status before acting.
-///
-/// # Errors
-/// When the statement fails.
-pub async fn lock_overdue(connection: impl PgExecutor<'_>, failed: &[Uuid]) -> sqlx::Result<Option<OverdueFlow>> {
-    // Lock both rows: a row that is only joined is evaluated as of the start of the statement, so a flow that another replica
-    // has just closed would be picked again. Every other change to a flow locks the order and then writes the flow; this
-    // statement waits for neither lock, so it cannot deadlock with them.
-    sqlx::query_as!(
-        OverdueFlow,
+/// Marks one open order whose deadline is not scheduled yet, and returns it with that deadline.
+pub(crate) async fn take_unscheduled(connection: impl PgExecutor<'_>) -> sqlx::Result<Option<(Uuid, Timestamp)>> {
+    let taken = sqlx::query!(
         r#"
-        select f.order_id, f.created_event_id
-        from flow_state f join orders o on o.order_id = f.order_id
-        where f.stage = 'open' and f.deadline_at <= now() and f.order_id <> all ($1)
-        order by f.deadline_at
-        limit 1
-        for update of o, f skip locked
+        update flow_state set is_scheduled = true
+        where order_id = (select order_id from flow_state where stage = 'open' and not is_scheduled limit 1 for update skip locked)
+        returning order_id, deadline_at
         "#,
-        failed,
-    )
-    .fetch_optional(connection)
-    .await
-}
-
-/// Closes the flow of an order that has ended, if it is not closed yet, so that no deadline looks at it again.
-///
-/// # Errors
-/// When the statement fails.
-pub async fn close_flow(connection: impl PgExecutor<'_>, order: &Order) -> sqlx::Result<()> {
-    sqlx::query!(
-        "update flow_state set stage = $2, last_updated_at = now() where order_id = $1 and stage = 'open'",
-        order.order_id,
-        order.status.as_str(),
-    )
-    .execute(connection)
-    .await?;
-    Ok(())
+    );
+    Ok(taken.fetch_optional(connection).await?.map(|flow| (flow.order_id, flow.deadline_at.into())))
 }
 
 /// How many flows are open although their deadline has passed.

@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use events::CancelReason;
+use sagamesh_testkit::TestDatabase;
 use sqlx::error::DatabaseError;
 use sqlx::{PgConnection, Postgres, Transaction};
-use testkit::TestDatabase;
 use uuid::Uuid;
 
-use super::{Filter, OverdueFlow, count_overdue, find, insert, is_backlogged, list, lock, lock_overdue, settle};
+use super::{Filter, find, insert, is_backlogged, list, lock, settle};
 use crate::domain::{Order, Status};
 use crate::testing::{database, placement};
 
@@ -100,26 +100,6 @@ async fn a_locked_order_makes_others_wait() {
     assert_eq!(lock(&mut *first, order.order_id).await.unwrap(), Some(order.clone()));
     let waiting = lock(&mut *impatient(&database).await, order.order_id).await.unwrap_err();
     assert_eq!(waiting.as_database_error().and_then(DatabaseError::code).as_deref(), Some("55P03"), "{waiting}");
-}
-
-#[tokio::test]
-async fn only_overdue_open_flows_are_taken_the_oldest_first() {
-    let database = database().await;
-    let connection = &mut *database.pool().acquire().await.unwrap();
-    for (n, within) in [(1, LATER), (2, Duration::ZERO), (3, Duration::ZERO), (4, Duration::ZERO)] {
-        placed(&mut *connection, n, ALICE, within).await;
-    }
-    let finished = lock(&mut *connection, Uuid::from_u128(2)).await.unwrap().unwrap();
-    settle(&mut *connection, finished, Status::Confirmed).await.unwrap();
-    assert_eq!(count_overdue(&mut *connection).await.unwrap(), 2);
-
-    let overdue = |n| OverdueFlow { order_id: Uuid::from_u128(n), created_event_id: Uuid::from_u128(n + 1000) };
-    let mut first = impatient(&database).await;
-    assert_eq!(lock_overdue(&mut *first, &[]).await.unwrap(), Some(overdue(3)));
-    let mut second = impatient(&database).await;
-    assert_eq!(lock_overdue(&mut *second, &[]).await.unwrap(), Some(overdue(4)), "what is locked is skipped");
-    let mut third = impatient(&database).await;
-    assert_eq!(lock_overdue(&mut *third, &[]).await.unwrap(), None);
 }
 
 #[tokio::test]

@@ -1,7 +1,7 @@
 //! Cancels an order when its payment is declined.
 
 use events::{OrderCancelled, PaymentDeclined};
-use mesh::prelude::*;
+use sagamesh::prelude::*;
 
 use crate::domain::Input;
 use crate::settlement::apply;

@@ -1,7 +1,7 @@
 //! Cancels an order when its payment is refunded because the stock could not be reserved.
 
 use events::{OrderCancelled, RefundIssued};
-use mesh::prelude::*;
+use sagamesh::prelude::*;
 
 use crate::domain::Input;
 use crate::settlement::apply;

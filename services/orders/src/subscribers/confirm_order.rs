@@ -1,7 +1,7 @@
 //! Confirms an order when its stock is reserved.
 
 use events::{InventoryReserved, OrderConfirmed};
-use mesh::prelude::*;
+use sagamesh::prelude::*;
 
 use crate::domain::Input;
 use crate::settlement::apply;

@@ -7,9 +7,9 @@ use events::{
     CancelReason, Currency, InventoryReserved, Money, OrderCancelled, OrderConfirmed, PaymentDeclined, RefundIssued,
     RefundReason, Sku, StockLine,
 };
-use mesh::testing::{Declared, TestBed, conformance};
-use mesh::{RetryCause, Subscriber, Verdict};
-use testkit::TestDatabase;
+use sagamesh::testing::{Declared, TestBed, conformance};
+use sagamesh::{RetryCause, Subscriber, Verdict};
+use sagamesh_testkit::TestDatabase;
 use uuid::Uuid;
 
 use super::{CancelDeclinedOrder, CancelRefundedOrder, ConfirmOrder};
@@ -123,7 +123,7 @@ async fn a_published_event_belongs_to_the_flow_of_its_cause() {
     let (database, bed) = bed().await;
     place(&database).await;
     let cause = Uuid::from_u128(0xca);
-    bed.deliver_message(mesh::testing::message(&reserved(), cause).unwrap(), false).await;
+    bed.deliver_message(sagamesh::testing::message(&reserved(), cause).unwrap(), false).await;
     let (metadata, event) = bed.published::<OrderConfirmed>().await.unwrap().remove(0);
     assert_eq!(event.order_id, ORDER);
     assert_eq!((metadata.correlation_id, metadata.causation_id, metadata.hops), (ORDER, Some(cause), 1));
@@ -133,7 +133,7 @@ async fn a_published_event_belongs_to_the_flow_of_its_cause() {
 #[tokio::test]
 async fn an_event_for_an_unknown_order_is_retried_until_it_exists() {
     let (database, bed) = bed().await;
-    let message = mesh::testing::message(&reserved(), Uuid::from_u128(0xca)).unwrap();
+    let message = sagamesh::testing::message(&reserved(), Uuid::from_u128(0xca)).unwrap();
     let verdicts = bed.deliver_message(message.clone(), false).await;
     assert!(
         matches!(&verdicts[..], [(_, Verdict::Retry(retry))] if retry.cause == RetryCause::Failure),

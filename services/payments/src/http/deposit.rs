@@ -1,9 +1,9 @@
 //! `POST /accounts/{customer_id}/deposits`.
 
 use axum::routing::MethodRouter;
-use mesh::Mesh;
-use mesh::http::{BearerToken, FieldError, post};
-use mesh::prelude::*;
+use sagamesh::Mesh;
+use sagamesh::http::{BearerToken, FieldError, Path, post};
+use sagamesh::prelude::*;
 use serde::Deserialize;
 use utoipa::ToSchema;
 use uuid::Uuid;
@@ -11,10 +11,6 @@ use uuid::Uuid;
 use super::read::no_such_account;
 use super::view::AccountView;
 use crate::ledger;
-
-/// Credits a deposit to an account.
-#[derive(Debug)]
-pub struct Deposit;
 
 /// A deposit into an account.
 #[derive(Debug, Clone, Deserialize, ToSchema)]
@@ -40,18 +36,14 @@ pub(super) fn route(token: &BearerToken) -> MethodRouter<Mesh> {
     token.guard(post(Deposit))
 }
 
-impl Operation for Deposit {
-    const NAME: &'static str = "deposit";
-    type Path = Uuid;
-    type Body = NewDeposit;
-
-    async fn execute(&self, tx: &mut Tx, customer_id: Uuid, deposit: NewDeposit) -> Result<Reply, Problem> {
-        let account = ledger::load_for_update(tx, customer_id).await?;
-        let account = account.ok_or_else(|| no_such_account(customer_id))?;
-        let entry = account
-            .deposit(deposit.amount)
-            .map_err(|refused| Problem::invalid(vec![FieldError::new("amount", refused.to_string())]))?;
-        let account = ledger::append(tx, customer_id, Some(account), &entry).await?;
-        Ok(Reply::ok(&AccountView::from(&account)))
-    }
+/// Credits a deposit to an account.
+#[operation("deposit")]
+pub async fn deposit(tx: &mut Tx, Path(customer_id): Path<Uuid>, deposit: NewDeposit) -> Result<Reply, Problem> {
+    let account = ledger::load_for_update(tx, customer_id).await?;
+    let account = account.ok_or_else(|| no_such_account(customer_id))?;
+    let entry = account
+        .deposit(deposit.amount)
+        .map_err(|refused| Problem::invalid(vec![FieldError::new("amount", refused.to_string())]))?;
+    let account = ledger::append(tx, customer_id, Some(account), &entry).await?;
+    Ok(Reply::ok(&AccountView::from(&account)))
 }

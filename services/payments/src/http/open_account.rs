@@ -2,9 +2,9 @@
 
 use axum::routing::MethodRouter;
 use events::{Currency, Money};
-use mesh::Mesh;
-use mesh::http::{BearerToken, FieldError, post};
-use mesh::prelude::*;
+use sagamesh::Mesh;
+use sagamesh::http::{BearerToken, FieldError, post};
+use sagamesh::prelude::*;
 use serde::Deserialize;
 use utoipa::ToSchema;
 use uuid::Uuid;
@@ -12,10 +12,6 @@ use uuid::Uuid;
 use super::view::AccountView;
 use crate::domain::Entry;
 use crate::ledger;
-
-/// Opens a customer's account. Each customer has at most one.
-#[derive(Debug)]
-pub struct OpenAccount;
 
 /// The owner and the currency of a new account.
 #[derive(Debug, Clone, Deserialize, ToSchema)]
@@ -40,23 +36,19 @@ pub(super) fn route(token: &BearerToken) -> MethodRouter<Mesh> {
     token.guard(post(OpenAccount))
 }
 
-impl Operation for OpenAccount {
-    const NAME: &'static str = "open-account";
-    type Path = ();
-    type Body = NewAccount;
-
-    async fn execute(&self, tx: &mut Tx, (): (), account: NewAccount) -> Result<Reply, Problem> {
-        let NewAccount { customer_id, currency } = account;
-        if customer_id.is_nil() {
-            return Err(Problem::invalid(vec![FieldError::new("customer_id", "must not be the nil UUID")]));
-        }
-        let balance = Currency::parse(&currency)
-            .and_then(|currency| Money::new(0, currency))
-            .map_err(|error| Problem::invalid(vec![FieldError::new("currency", error.to_string())]))?;
-        if ledger::load_for_update(tx, customer_id).await?.is_some() {
-            return Err(Problem::conflict("the customer has an account already"));
-        }
-        let account = ledger::append(tx, customer_id, None, &Entry::Opened { balance }).await?;
-        Ok(Reply::created(format!("/accounts/{customer_id}"), &AccountView::from(&account)))
+/// Opens a customer's account. Each customer has at most one.
+#[operation("open-account")]
+pub async fn open_account(tx: &mut Tx, account: NewAccount) -> Result<Reply, Problem> {
+    let NewAccount { customer_id, currency } = account;
+    if customer_id.is_nil() {
+        return Err(Problem::invalid(vec![FieldError::new("customer_id", "must not be the nil UUID")]));
     }
+    let balance = Currency::parse(&currency)
+        .and_then(|currency| Money::new(0, currency))
+        .map_err(|error| Problem::invalid(vec![FieldError::new("currency", error.to_string())]))?;
+    if ledger::load_for_update(tx, customer_id).await?.is_some() {
+        return Err(Problem::conflict("the customer has an account already"));
+    }
+    let account = ledger::append(tx, customer_id, None, &Entry::Opened { balance }).await?;
+    Ok(Reply::created(format!("/accounts/{customer_id}"), &AccountView::from(&account)))
 }

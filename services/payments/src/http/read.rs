@@ -3,8 +3,8 @@
 use axum::Json;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
-use mesh::Mesh;
-use mesh::http::{Cursor, Limit, Page, Path, Problem, Query};
+use sagamesh::Mesh;
+use sagamesh::http::{Cursor, Limit, Page, Path, Problem, Query};
 use serde::Deserialize;
 use utoipa::IntoParams;
 use uuid::Uuid;

@@ -1,7 +1,7 @@
 //! Charges the customer when an order is created, or declines the payment with a reason.
 
 use events::{OrderCreated, PaymentDeclined, PaymentProcessed};
-use mesh::prelude::*;
+use sagamesh::prelude::*;
 
 use crate::domain::{Bill, Input};
 use crate::settlement::apply;

@@ -1,7 +1,7 @@
 //! Refunds the customer when an order is cancelled, or blocks the charge if it has not happened yet.
 
 use events::{OrderCancelled, RefundIssued};
-use mesh::prelude::*;
+use sagamesh::prelude::*;
 
 use crate::domain::Input;
 use crate::settlement::apply;

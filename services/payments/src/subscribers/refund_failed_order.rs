@@ -1,7 +1,7 @@
 //! Refunds the customer when an order's stock could not be reserved.
 
 use events::{InventoryFailed, RefundIssued};
-use mesh::prelude::*;
+use sagamesh::prelude::*;
 
 use crate::domain::Input;
 use crate::settlement::apply;

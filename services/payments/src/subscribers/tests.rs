@@ -5,9 +5,9 @@ use events::{
     CancelReason, Currency, DeclineReason, FailureReason, InventoryFailed, Money, OrderCancelled, OrderCreated,
     PaymentDeclined, PaymentProcessed, RefundIssued, RefundReason,
 };
-use mesh::testing::{Declared, TestBed, conformance, message};
-use mesh::{DeadReason, Subscriber, Verdict};
-use testkit::TestDatabase;
+use sagamesh::testing::{Declared, TestBed, conformance, message};
+use sagamesh::{DeadReason, Subscriber, Verdict};
+use sagamesh_testkit::TestDatabase;
 use uuid::Uuid;
 
 use super::{ChargeCustomer, RefundCancelledOrder, RefundFailedOrder};

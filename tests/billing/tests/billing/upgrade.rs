@@ -6,8 +6,8 @@ use std::process::Command;
 use billing::*;
 use mesh::prelude::*;
 use mesh::testing::{self, TestBed};
+use sagamesh_testkit::{Postgres, PostgresOptions};
 use sqlx::{AssertSqlSafe, Connection, PgConnection, PgPool};
-use testkit::{Postgres, PostgresOptions};
 
 use crate::subscription::Subscription;
 

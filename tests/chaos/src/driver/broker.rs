@@ -12,7 +12,7 @@ use async_nats::jetstream::stream::{self, Stream};
 use async_nats::jetstream::{self, ErrorCode};
 use futures_util::TryStreamExt;
 use futures_util::future::try_join_all;
-use testkit::{StoreCopy, wait};
+use sagamesh_testkit::{StoreCopy, wait};
 
 use super::run::{Run, hold};
 use crate::dice::SeededRng;

@@ -10,7 +10,7 @@ use anyhow::{Context, Result, ensure};
 use async_nats::jetstream;
 use futures_util::TryStreamExt;
 use futures_util::future::try_join_all;
-use testkit::{Nats, NatsCluster, StoreCopy, wait};
+use sagamesh_testkit::{Nats, NatsCluster, StoreCopy, wait};
 use tokio::time::timeout;
 
 use super::broker::{BROKER, STREAM, retry};

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use testkit::{BadFlushes, Postgres, wait};
+use sagamesh_testkit::{BadFlushes, Postgres, wait};
 
 use super::disk;
 use super::run::{Run, hold};

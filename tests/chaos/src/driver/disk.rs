@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use acceptance::shop;
 use anyhow::Result;
-use testkit::{BadFlushes, ChildProcess, Nats, wait};
+use sagamesh_testkit::{BadFlushes, ChildProcess, Nats, wait};
 
 use super::broker::BROKER;
 use super::cluster;

@@ -3,8 +3,8 @@
 use anyhow::{Context, Result, bail, ensure};
 use async_nats::jetstream;
 use futures_util::{StreamExt, TryStreamExt, stream};
+use sagamesh_testkit::NatsCluster;
 use serde_json::{Value, json};
-use testkit::NatsCluster;
 
 use super::broker::{STREAM, retry};
 

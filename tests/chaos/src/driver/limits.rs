@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::Result;
-use testkit::wait;
+use sagamesh_testkit::wait;
 
 use super::run::{Run, hold};
 use crate::schedule::{Process, Service};

@@ -1,7 +1,7 @@
 //! Injects network faults between a service and its servers.
 
 use anyhow::Result;
-use testkit::{Direction, Proxy};
+use sagamesh_testkit::{Direction, Proxy};
 
 use super::run::{Run, hold};
 use crate::schedule::{Break, End, Service};

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use anyhow::Result;
 use futures_util::future::try_join_all;
-use testkit::smtp::Conduct;
-use testkit::wait;
+use sagamesh_testkit::smtp::Conduct;
+use sagamesh_testkit::wait;
 
 use super::run::{Run, hold};
 use crate::schedule::SmtpFailure;

@@ -8,7 +8,7 @@ use async_nats::jetstream::consumer::PullConsumer;
 use async_nats::jetstream::stream::Config;
 use async_nats::jetstream::{self, AckKind, Message};
 use futures_util::StreamExt;
-use testkit::wait;
+use sagamesh_testkit::wait;
 use tokio::time::Instant;
 use uuid::Uuid;
 

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use acceptance::shop::Forged;
 use anyhow::Result;
+use sagamesh_testkit::wait;
 use serde_json::{Value, json};
-use testkit::wait;
 use uuid::Uuid;
 
 use super::broker::BROKER;

@@ -181,7 +181,10 @@ impl Run<'_> {
             // If the clock's library cannot be loaded, the process only prints a warning and keeps the correct time.
             let loaded =
                 std::fs::read_to_string(format!("/proc/{}/maps", self.replica(process).process().await?.pid()))?;
-            ensure!(loaded.contains(testkit::AdjustableClock::LIBRARY_EXTENSION), "{process} has not loaded its clock");
+            ensure!(
+                loaded.contains(sagamesh_testkit::AdjustableClock::LIBRARY_EXTENSION),
+                "{process} has not loaded its clock"
+            );
         }
         self.replica(process).put_clock(seconds)?;
         hold(millis).await;

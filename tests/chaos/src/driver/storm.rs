@@ -6,7 +6,7 @@ use anyhow::{Context, Result};
 use async_nats::jetstream;
 use async_nats::jetstream::consumer::Config;
 use futures_util::future::try_join_all;
-use testkit::wait;
+use sagamesh_testkit::wait;
 
 use super::broker::{BROKER, STREAM, declare};
 use super::run::{Run, hold};

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use acceptance::shop::{Shop, ShopBuilder};
-use testkit::{NatsOptions, PostgresOptions};
+use sagamesh_testkit::{NatsOptions, PostgresOptions};
 
 use super::run::Bench;
 use crate::schedule::{Application, Fault, Profile, Schedule};

@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 
 use acceptance::shop::{LibraryProject, Service};
 use anyhow::{Context, Result, ensure};
+use sagamesh_testkit::install;
 use serde_json::json;
 use tempfile::TempDir;
-use testkit::install;
 use tokio::process::Command;
 use tokio::sync::OnceCell;
 
@@ -49,7 +49,7 @@ async fn make(
 ) -> Result<(TempDir, LibraryProject)> {
     let meshctl = std::env::current_exe().context("find this program's own file")?.with_file_name("meshctl");
     ensure!(meshctl.is_file(), "{} is missing: `cargo xtask chaos` builds it", meshctl.display());
-    let home = testkit::scratch::dir("chaos-project")?;
+    let home = sagamesh_testkit::scratch::dir("chaos-project")?;
     let folder = home.path().join("shop");
     let init = ["init", "shop", "--service", "orders", "--no-sync", "--language", application.name()];
     finish(Command::new(&meshctl).args(init).current_dir(&home)).await?;

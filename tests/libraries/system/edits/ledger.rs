@@ -1,7 +1,7 @@
 //! The builds of a service whose handlers note their work in the table `done`. `ledger.py` has the same builds.
 
-use contracts::Event;
-use mesh::prelude::*;
+use sagamesh::prelude::*;
+use sagamesh_contracts::Event;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 

@@ -4,12 +4,12 @@ use std::fs::{self, Permissions};
 use std::net::SocketAddr;
 use std::os::unix::fs::PermissionsExt;
 
-use mesh::config::Config;
-use mesh::testing::Running;
 use rig::http::reserve_port;
 use rig::{PATIENCE, Project, execute};
+use sagamesh::config::Config;
+use sagamesh::testing::Running;
+use sagamesh_testkit::{ChildProcess, Nats, Postgres, Program};
 use sqlx::PgPool;
-use testkit::{ChildProcess, Nats, Postgres, Program};
 use tokio::net::TcpSocket;
 
 use super::ledger;

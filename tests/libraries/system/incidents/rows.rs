@@ -5,8 +5,8 @@ use std::time::Duration;
 use async_nats::jetstream::stream::Config;
 use futures_util::future::join_all;
 use rig::{PATIENCE, observer};
+use sagamesh_testkit::wait;
 use serde_json::{Value, json};
-use testkit::wait;
 
 use super::{Incident, Language, assert_reports};
 

@@ -3,9 +3,9 @@
 use std::net::SocketAddr;
 
 use rig::{PATIENCE, execute, until};
+use sagamesh_testkit::wait;
 use serde_json::{Value, json};
 use sqlx::AssertSqlSafe;
-use testkit::wait;
 use tokio::net::TcpSocket;
 
 use super::scripted::Scripted;

@@ -1,8 +1,8 @@
 //! Tests `meshctl sidecar SERVICE migrate` on a database that is in use.
 
 use rig::{PATIENCE, Project, execute};
+use sagamesh_testkit::{ChildProcess, wait};
 use sqlx::PgPool;
-use testkit::{ChildProcess, wait};
 
 #[tokio::test]
 async fn an_upgrade_says_for_whom_it_waits() {

@@ -3,9 +3,9 @@
 use std::sync::atomic::Ordering;
 
 use rig::{PATIENCE, run, until};
+use sagamesh_testkit::{ChildProcess, install, wait};
 use serde_json::Value;
 use sqlx::AssertSqlSafe;
-use testkit::{ChildProcess, install, wait};
 
 use super::scripted::Scripted;
 

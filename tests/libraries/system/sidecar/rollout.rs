@@ -3,9 +3,9 @@
 use async_nats::jetstream::consumer::PullConsumer;
 use axum::extract::{Path, State};
 use rig::{PATIENCE, execute, until};
+use sagamesh_testkit::ChildProcess;
 use serde_json::Value;
 use sqlx::PgPool;
-use testkit::ChildProcess;
 use tokio::net::TcpListener;
 
 use super::scripted::Scripted;

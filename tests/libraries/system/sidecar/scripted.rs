@@ -10,9 +10,9 @@ use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode, Uri};
 use axum::response::{IntoResponse, Redirect, Response};
 use rig::{Project, SECRET, execute};
+use sagamesh_testkit::{ChildProcess, Nats, Postgres};
 use serde_json::{Value, json};
 use sqlx::PgPool;
-use testkit::{ChildProcess, Nats, Postgres};
 use tokio::net::TcpSocket;
 
 pub(super) struct Scripted {

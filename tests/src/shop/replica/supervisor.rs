@@ -6,8 +6,8 @@ use std::path::PathBuf;
 use std::process::ExitStatus;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use sagamesh_testkit::{ChildProcess, Program, wait};
 use serde_json::Value;
-use testkit::{ChildProcess, Program, wait};
 use tokio::sync::watch;
 
 use super::{Ended, Environment, Handling, READY_LIMIT, Role, leases};
@@ -96,7 +96,7 @@ impl Supervisor {
         self.log.with_extension("clock")
     }
 
-    fn spawn(&self, additional: &Environment) -> testkit::Result<Arc<ChildProcess>> {
+    fn spawn(&self, additional: &Environment) -> sagamesh_testkit::Result<Arc<ChildProcess>> {
         let mut state = self.state();
         let program = Program::new(&self.name, &self.program).clear_env();
         let program = match &self.handling.role {

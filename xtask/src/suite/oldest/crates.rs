@@ -5,21 +5,21 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 
 use anyhow::Context;
+use sagamesh_testkit::{Postgres, PostgresOptions};
 use serde_json::Value;
-use testkit::{Postgres, PostgresOptions};
 use tokio::runtime::Runtime;
 
 use crate::tree::{self, with_folder};
 
 /// The setting that `meshctl init` prints for an application with chrono.
-const SQLX_SETTINGS: &str = "crates/authoring/templates/application/sqlx.toml";
+const SQLX_SETTINGS: &str = "crates/scaffold/templates/application/sqlx.toml";
 const MAIN: &str = r#"fn main() { let _ = sqlx::query!("select $1::timestamptz as now", chrono::Utc::now()); }"#;
 
 pub(super) fn check(runtime: &Runtime) -> anyhow::Result<()> {
     let folder = tree::target().join("oldest/application");
     let mut manifest = format!(
         "package = {{ name = 'application', edition = '2024' }}\n[workspace]\n[dependencies]\nchrono = '0.4'\n\
-         mesh = {{ path = {:?}, features = ['cron', 'openapi', 'testing'] }}\n",
+         sagamesh = {{ path = {:?}, features = ['cron', 'openapi', 'testing'] }}\n",
         tree::root().join("crates/mesh")
     );
     println!("\n== the lowest versions of the runtime's crates");
@@ -39,12 +39,13 @@ pub(super) fn check(runtime: &Runtime) -> anyhow::Result<()> {
     tree::run(check.env("SQLX_OFFLINE", "false").env("DATABASE_URL", postgres.url("postgres")))
 }
 
-/// The registry's crates that `mesh` and our crates below it name, each with the lowest version that its requirement admits.
+/// The registry's crates that `sagamesh` and our crates below it name, each with the lowest version that its requirement admits.
 fn lowest() -> anyhow::Result<BTreeMap<String, String>> {
     let metadata: Value =
         tree::output(&mut tree::cargo(&["metadata", "--no-deps", "--format-version", "1"]))?.parse()?;
     let packages = metadata["packages"].as_array().context("cargo has listed no packages")?;
-    let (mut unread, mut seen, mut lowest) = (vec!["mesh"], BTreeSet::from(["shared-features"]), BTreeMap::new());
+    let (mut unread, mut seen, mut lowest) =
+        (vec!["sagamesh"], BTreeSet::from(["sagamesh-shared-features"]), BTreeMap::new());
     while let Some(name) = unread.pop() {
         let Some(package) = packages.iter().find(|it| it["name"] == name).filter(|_| seen.insert(name)) else {
             continue;

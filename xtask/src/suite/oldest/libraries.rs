@@ -6,8 +6,8 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::Context;
+use sagamesh_testkit::install::{self, Version};
 use serde_json::Value;
-use testkit::install::{self, Version};
 use tokio::runtime::Runtime;
 
 use super::exactly;

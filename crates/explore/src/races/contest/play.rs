@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use replay::{Ending, StoredEvent};
+use capture::{Ending, StoredEvent};
 
 use super::stage::{ServiceState, Stage, handler};
 use crate::database::Snapshot;

@@ -1,7 +1,7 @@
 //! Writes down an interleaving of two flows: as one timeline, and as a capture that a replay follows.
 
-use replay::Flow;
-use replay::state::Sections;
+use capture::Flow;
+use capture::state::Sections;
 
 use super::Scene;
 use super::play::Play;

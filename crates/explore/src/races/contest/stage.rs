@@ -3,7 +3,7 @@
 use std::collections::{BTreeSet, HashMap};
 use std::rc::Rc;
 
-use replay::StoredEvent;
+use capture::StoredEvent;
 use uuid::Uuid;
 
 use crate::checks::Checks;
@@ -87,7 +87,7 @@ impl<'a> Stage<'a> {
         if let Ok(ran) = &result {
             state.snapshot = ran.snapshot.clone();
             state.scheduled.clone_from(&ran.events.scheduled);
-            let name = if task.is_delivery { task.name.clone() } else { replay::publishing_turn(event) };
+            let name = if task.is_delivery { task.name.clone() } else { capture::publishing_turn(event) };
             state.taken.insert((name, event.id()));
         }
         Ok(result)

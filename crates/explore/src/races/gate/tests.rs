@@ -1,6 +1,6 @@
+use sagamesh_testkit::{Postgres, PostgresOptions};
 use sandbox::rows::{Reader, Unstable};
 use sqlx::postgres::PgDatabaseError;
-use testkit::{Postgres, PostgresOptions};
 
 use super::*;
 use crate::races::results::{Evidence, RunResult};

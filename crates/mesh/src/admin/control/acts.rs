@@ -4,10 +4,10 @@ mod effect;
 
 use std::time::Duration;
 
-use control::act::{
+use envelope::headers::CE_CONTEXT_PREFIX;
+use protocol::act::{
     Act, Action, Applied, ApplyRequest, Choices, EMITTER, ListRequest, Offered, Preview, Record, TEXT_CHARS_MAX,
 };
-use envelope::headers::CE_CONTEXT_PREFIX;
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 

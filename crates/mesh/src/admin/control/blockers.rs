@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use control::explain::{Blocked, Blocker, Delivered};
+use protocol::explain::{Blocked, Blocker, Delivered};
 
 use super::request::Refused;
 use crate::delivery::QUEUED;

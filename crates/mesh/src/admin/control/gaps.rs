@@ -1,6 +1,6 @@
 //! Lets a service go on after events that it may have missed.
 
-use control::gap::Acceptance;
+use protocol::gap::Acceptance;
 
 use super::request::Refused;
 use crate::base::lifecycle::Readiness;

@@ -3,22 +3,22 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use control::act::{self, Choices};
-use control::dead::{self, Details, LIMIT_MAX, ListRequest, Page, Preview, PreviewRequest};
-use control::endpoint::Endpoint;
-use control::explain::{ASKED_MAX, ExplainReply, ExplainRequest};
-use control::gap::Acceptance;
-use control::history::{History, HistoryRequest};
-use control::holdup::HoldupsRequest;
-use control::operation::{self, Action, Operations, Start, StopRequest};
-use control::outbox::{OutboxRequest, ProbeRequest, ReconcileRequest, RetryFilter, WhyRequest};
-use control::rebuild as rebuilds;
-use control::rehearsal::RehearseRequest;
-use control::saga::SagasRequest;
-use control::status::{CheckReport, StatusReply, StatusRequest};
-use control::subscriber::{self, Change};
-use control::{Reply, Request};
-use replay::protocol::{CaptureRequest, FLOWS_MAX};
+use capture::protocol::{CaptureRequest, FLOWS_MAX};
+use protocol::act::{self, Choices};
+use protocol::dead::{self, Details, LIMIT_MAX, ListRequest, Page, Preview, PreviewRequest};
+use protocol::endpoint::Endpoint;
+use protocol::explain::{ASKED_MAX, ExplainReply, ExplainRequest};
+use protocol::gap::Acceptance;
+use protocol::history::{History, HistoryRequest};
+use protocol::holdup::HoldupsRequest;
+use protocol::operation::{self, Action, Operations, Start, StopRequest};
+use protocol::outbox::{OutboxRequest, ProbeRequest, ReconcileRequest, RetryFilter, WhyRequest};
+use protocol::rebuild as rebuilds;
+use protocol::rehearsal::RehearseRequest;
+use protocol::saga::SagasRequest;
+use protocol::status::{CheckReport, StatusReply, StatusRequest};
+use protocol::subscriber::{self, Change};
+use protocol::{Reply, Request};
 use serde::Serialize;
 
 use super::acts::Acts;

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use control::dead::{Filter, LIMIT_MAX, Summary};
-use control::explain::{ASKED_MAX, Blocker};
-use control::holdup::{Holdups, HoldupsRequest};
-use control::subscriber::PAUSED;
+use protocol::dead::{Filter, LIMIT_MAX, Summary};
+use protocol::explain::{ASKED_MAX, Blocker};
+use protocol::holdup::{Holdups, HoldupsRequest};
+use protocol::subscriber::PAUSED;
 use uuid::Uuid;
 
 use super::request::Refused;

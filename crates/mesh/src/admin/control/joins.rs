@@ -1,6 +1,6 @@
 //! Finds the open joins in saga states. A join has the same stored form in every language.
 
-use control::explain::OpenJoin;
+use protocol::explain::OpenJoin;
 use serde::Deserialize;
 use serde_json::Value;
 use sqlx::PgPool;

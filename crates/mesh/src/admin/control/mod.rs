@@ -20,10 +20,10 @@ use async_nats::Client;
 use async_nats::service::endpoint::Endpoint as Requests;
 use async_nats::service::{Request, Service, ServiceExt, error};
 use bytes::Bytes;
-use control::act::APPLIES_AT_ONCE;
-use control::endpoint::Endpoint;
 use futures_util::StreamExt;
 pub(crate) use handler::Control;
+use protocol::act::APPLIES_AT_ONCE;
+use protocol::endpoint::Endpoint;
 use request::{Refused, line};
 
 use crate::base::clock::jittered;

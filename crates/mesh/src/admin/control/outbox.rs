@@ -1,7 +1,7 @@
 //! The endpoints that only a service with an outbox has.
 
-use control::operation::{Action, Progress, StartRequest, TOKEN_SECONDS};
-use control::outbox::{Explanation, Probed, ReconcileRequest, Reconciliation, RetryFilter, RetryPreview, WhyRequest};
+use protocol::operation::{Action, Progress, StartRequest, TOKEN_SECONDS};
+use protocol::outbox::{Explanation, Probed, ReconcileRequest, Reconciliation, RetryFilter, RetryPreview, WhyRequest};
 use sqlx::PgPool;
 
 use super::request::Refused;

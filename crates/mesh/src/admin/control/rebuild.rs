@@ -1,7 +1,7 @@
 //! Previews, starts and shows rebuilds.
 
-use control::rebuild::{Preview, PreviewRequest, Rebuild, ShowRequest, StartRequest};
 use envelope::Timestamp;
+use protocol::rebuild::{Preview, PreviewRequest, Rebuild, ShowRequest, StartRequest};
 
 use super::request::Refused;
 use super::subscribers::named;

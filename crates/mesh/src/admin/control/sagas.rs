@@ -1,7 +1,7 @@
 //! Reports the saga states that a flow has touched.
 
-use control::explain::{ASKED_MAX, ExplainRequest};
-use control::saga::{STATES_MAX, SagaState, SagaStates};
+use protocol::explain::{ASKED_MAX, ExplainRequest};
+use protocol::saga::{STATES_MAX, SagaState, SagaStates};
 use sqlx::PgPool;
 
 use super::request::Refused;

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use control::explain::Delivered;
-use control::subscriber::{Omission, PAUSED, Pause, PauseRequest, Resume, Subscriber, Subscribers};
 use envelope::Timestamp;
+use protocol::explain::Delivered;
+use protocol::subscriber::{Omission, PAUSED, Pause, PauseRequest, Resume, Subscriber, Subscribers};
 use sqlx::PgPool;
 
 use super::request::Refused;

@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_nats::{Message, Request, StatusCode};
+use sagamesh_testkit::{Nats, NatsOptions, TestDatabase, wait};
 use serde_json::{Value, json};
 use sqlx::{AssertSqlSafe, PgPool};
-use testkit::{Nats, NatsOptions, TestDatabase, wait};
 use tokio::task::JoinHandle;
 use uuid::Uuid;
 

@@ -1,7 +1,7 @@
 //! Assembles a heartbeat.
 
-use control::heartbeat::{Heartbeat, Reach};
 use envelope::Timestamp;
+use protocol::heartbeat::{Heartbeat, Reach};
 use sha2::{Digest, Sha256};
 
 use super::position::ReportedPosition;

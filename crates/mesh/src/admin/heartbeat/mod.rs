@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_nats::Client;
-use control::heartbeat::{Outbox, Reach};
 use envelope::Timestamp;
+use protocol::heartbeat::{Outbox, Reach};
 use serde::Serialize;
 use sqlx::PgPool;
 use tokio::task::JoinHandle;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use control::heartbeat::{Outbox, Reach, Retrying};
+use protocol::heartbeat::{Outbox, Reach, Retrying};
 use uuid::Uuid;
 
 use super::message::{Identity, heartbeat};
@@ -103,7 +103,7 @@ fn a_heartbeat_lists_the_first_retries_and_counts_all() {
 
 #[test]
 fn events_are_named_in_json_as_in_the_documents() {
-    let page = include_str!("../../../../../docs/formats.md");
+    let page = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/formats.md")).unwrap();
     let id = Uuid::nil();
     let text = || "x".to_owned();
     let all = [

@@ -3,8 +3,8 @@
 //! A replica records the fill before it runs any delivery, so the earlier events of a key come first. A fill runs no reset hook:
 //! nobody has asked for it, and the tables may hold rows that the stream cannot bring back.
 
-use control::rebuild::Gaps;
 use envelope::Timestamp;
+use protocol::rebuild::Gaps;
 use tokio::time::sleep;
 
 use super::{POLL, Rebuilder, TASK_NAME};

@@ -11,8 +11,8 @@ use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 use std::time::Duration;
 
-use control::rebuild::Gaps;
 use futures_util::future::join_all;
+use protocol::rebuild::Gaps;
 use sqlx::PgPool;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
@@ -136,7 +136,7 @@ impl Rebuilder {
         };
         lease::hold_during(&applier.inbox, applier.model.leader(), stop, step).await?;
         if let Err(error) = &ended {
-            applier.run.record_error(self.pool(), &control::errors::describe(&**error), false).await?;
+            applier.run.record_error(self.pool(), &protocol::errors::describe(&**error), false).await?;
         }
         ended
     }

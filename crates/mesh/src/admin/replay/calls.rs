@@ -3,8 +3,8 @@
 
 use std::ops::Not;
 
+use capture::{StoredEvent, state};
 use envelope::json::Json;
-use replay::{StoredEvent, state};
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value;
 use sqlx::PgPool;
@@ -77,7 +77,7 @@ pub(super) async fn import(pool: &PgPool, calls: Vec<CapturedCall>) -> sqlx::Res
     for call in calls {
         let result = call.result.map(|result| state::to_json(&result).to_string());
         // A call that gave up does so at once, because a replay cannot wait for its time limit.
-        let gave_up = result.as_deref().and_then(replay::give_up::error_in).is_some();
+        let gave_up = result.as_deref().and_then(capture::give_up::error_in).is_some();
         let (result, later_result) =
             if call.failed_attempts.is_some() && !gave_up { (None, result) } else { (result, None) };
         let insert = sqlx::query!(

@@ -14,9 +14,9 @@ use std::time::Duration;
 
 use anyhow::Context;
 use axum::Router;
+use capture::protocol::{CaptureReply, CaptureRequest, Description, Part, Published, REFUSED, Reply, Request};
+use capture::{Ending, StoredEvent};
 use futures_util::future::{BoxFuture, FutureExt};
-use replay::protocol::{CaptureReply, CaptureRequest, Description, Part, Published, REFUSED, Reply, Request};
-use replay::{Ending, StoredEvent};
 use serde_json::Value;
 use sqlx::PgPool;
 use tokio::time::Instant;
@@ -29,9 +29,9 @@ use crate::handler::act;
 use crate::handler::replayable::Redo;
 use crate::handler::tx::Tx;
 use crate::http::record::Record;
-use crate::http::remote::{RemoteOperations, RouteRecord};
 use crate::http::{Problem, Rerun};
 use crate::outbox::schedule::firing;
+use crate::sidecar::http::{RemoteOperations, RouteRecord};
 use crate::store::Records;
 use state::State;
 
@@ -149,7 +149,7 @@ impl<I: Records> Replayer<I> {
     async fn recorded(
         &self,
         wanted: Vec<(Uuid, &'static str)>,
-    ) -> anyhow::Result<Vec<(replay::Delivery, Option<i64>)>> {
+    ) -> anyhow::Result<Vec<(capture::Delivery, Option<i64>)>> {
         records::deliveries(&self.delivery.inbox, self.delivery.context.name, wanted).await
     }
 
@@ -164,7 +164,7 @@ impl<I: Records> Replayer<I> {
             Request::Describe => Ok(Reply::Described(self.description())),
             Request::Import(state) => self.import(state).await,
             Request::Redo(event) => {
-                self.with_rows(&event, &replay::publishing_turn(&event), self.redo(&event).boxed()).await
+                self.with_rows(&event, &capture::publishing_turn(&event), self.redo(&event).boxed()).await
             }
             Request::Deliver { event, subscriber, again, once } => {
                 self.with_rows(&event, &subscriber, self.deliver(&event, &subscriber, again, once).boxed()).await
@@ -231,7 +231,7 @@ impl<I: Records> Replayer<I> {
 
     /// Repeats the request or timer tick that published `event`: by the service's own `Replay`, or else from the request's record.
     async fn run_again(&self, pool: &PgPool, event: &StoredEvent) -> anyhow::Result<Redo> {
-        if let Some(own) = self.state.own.as_ref().filter(|_| !replay::silent::is_stand_in(event)) {
+        if let Some(own) = self.state.own.as_ref().filter(|_| !capture::silent::is_stand_in(event)) {
             let mut tx = Tx::begin_redo(&pool.clone().into(), &self.delivery.context, event).await?;
             let redone = own.redo(&mut tx, event).await;
             if matches!(redone, Ok(Redo::Done)) {

@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeSet, HashMap};
 
-use control::explain::Delivered;
-use replay::protocol::Published;
-use replay::{Delivery, Ending, FailedDelivery, StoredEvent};
+use capture::protocol::Published;
+use capture::{Delivery, Ending, FailedDelivery, StoredEvent};
+use protocol::explain::Delivered;
 use sqlx::PgPool;
 use uuid::Uuid;
 

@@ -2,10 +2,10 @@
 
 use std::collections::HashMap;
 
+use capture::secrets::{fill_in, redact};
+use capture::{StoredEvent, state};
 use envelope::json::Json;
 use envelope::{Metadata, ids};
-use replay::secrets::{fill_in, redact};
-use replay::{StoredEvent, state};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use sqlx::PgPool;

@@ -5,10 +5,10 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
-use control::act::{Done, NewValue, Record};
+use capture::protocol::Part;
+use capture::{StoredEvent, state};
 use envelope::json::Json;
-use replay::protocol::Part;
-use replay::{StoredEvent, state};
+use protocol::act::{Done, NewValue, Record};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use sqlx::PgPool;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use replay::protocol::SANDBOX_VARIABLE;
+use capture::protocol::SANDBOX_VARIABLE;
 use sqlx::PgPool;
 use tokio::time::Instant;
 

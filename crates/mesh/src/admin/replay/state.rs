@@ -4,9 +4,9 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use anyhow::Context;
+use capture::StoredEvent;
+use capture::state::Sections;
 use envelope::json::Json;
-use replay::StoredEvent;
-use replay::state::Sections;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -50,7 +50,7 @@ impl State {
         sections.requests = encode(&requests)?;
         if !self.tables.is_empty() {
             let bodies = flow.iter().filter_map(|event| Json::parse(&event.raw().body).ok());
-            let documents = bodies.chain(sections.requests.iter().map(replay::state::to_json));
+            let documents = bodies.chain(sections.requests.iter().map(capture::state::to_json));
             let documents = documents.map(|json| json.to_string()).collect();
             let of_requests = requests.iter().map(|request| request.event_id);
             let events: Vec<Uuid> = flow.iter().map(StoredEvent::occurrence).chain(of_requests).collect();
@@ -81,7 +81,7 @@ impl State {
         calls::import(pool, decode(sections.calls, "calls")?).await?;
         sagas::import(pool, &self.sagas, decode(sections.sagas, "saga states")?).await?;
         if let Some(exported) = sections.own {
-            let own = self.own.as_ref().context("the service does not implement mesh::Replay")?;
+            let own = self.own.as_ref().context("the service does not implement sagamesh::Replay")?;
             let mut transaction = pool.begin().await?;
             own.import(&mut transaction, exported).await?;
             transaction.commit().await?;

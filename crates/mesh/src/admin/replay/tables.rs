@@ -28,7 +28,7 @@ use step::Step;
 /// the rows with the same primary or unique key. For rows that change, add [`Table::as_found`].
 ///
 /// ```
-/// use mesh::{Service, Table};
+/// use sagamesh::{Service, Table};
 ///
 /// fn with_tables(service: Service) -> Service {
 ///     service
@@ -61,7 +61,7 @@ pub(super) struct CapturedRows {
     /// Present if the table is captured as found.
     #[serde(rename = "mesh.steps", default, skip_serializing_if = "Option::is_none")]
     steps: Option<Vec<Step>>,
-    /// See [`replay::state::Sections::leave_undisturbed`].
+    /// See [`capture::state::Sections::leave_undisturbed`].
     #[serde(rename = "mesh.undisturbed", default, skip_serializing)]
     is_undisturbed: bool,
     /// Whether the flow may have found rows that are not here.

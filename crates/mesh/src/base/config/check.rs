@@ -126,7 +126,7 @@ impl ProcessArguments {
             _ if may_hold_secret(given) => {
                 "must not contain a user, a password or a token; MESH_NATS_CREDS names a file that does"
             }
-            Ok(_) => match nats_rules::Api::of_servers(given) {
+            Ok(_) => match protocol::nats::Api::of_servers(given) {
                 Ok(_) => return Some(given.to_owned()),
                 Err(problem) => problem,
             },

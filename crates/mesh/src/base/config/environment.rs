@@ -7,12 +7,11 @@ use super::ConfigError;
 const PREFIX: &str = "MESH_";
 
 /// Variables of `meshctl`, which may also be set in a shell that starts a service, and those that it sets in a sandbox.
-const MESHCTL_VARIABLES: [&str; 9] = [
-    replay::protocol::SANDBOX_VARIABLE,
-    replay::protocol::SANDBOX_DATABASE_VARIABLE,
+const MESHCTL_VARIABLES: [&str; 8] = [
+    capture::protocol::SANDBOX_VARIABLE,
+    capture::protocol::SANDBOX_DATABASE_VARIABLE,
     "MESH_STATE_DIR",
     "MESH_NATS_MONITOR_URL",
-    "MESH_ORDERS_URL",
     "MESH_SUBSCRIBERS",
     "MESH_SUBSCRIBERS_TOML",
     "MESH_PROGRAM_URL",

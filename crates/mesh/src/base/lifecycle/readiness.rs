@@ -3,8 +3,8 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use control::gap::Gap;
-use control::status::{CheckReport, Report, Versions};
+use protocol::gap::Gap;
+use protocol::status::{CheckReport, Report, Versions};
 use tokio::time::Instant;
 
 use crate::base::metrics;

@@ -10,8 +10,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use control::heartbeat::{Handler, LastError, Outbox, Retrying};
 use envelope::Timestamp;
+use protocol::heartbeat::{Handler, LastError, Outbox, Retrying};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 use uuid::Uuid;

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
-use control::dead::Preview;
-use control::operation::{Action, TOKEN_SECONDS};
+use protocol::dead::Preview;
+use protocol::operation::{Action, TOKEN_SECONDS};
 use uuid::Uuid;
 
 use super::DIVERGED;

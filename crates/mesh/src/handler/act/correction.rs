@@ -1,7 +1,7 @@
 //! Corrects a saga's state. The new state is checked first, because no transaction may span a request to a program.
 
 use anyhow::Context;
-use control::act::{Edit, Timer};
+use protocol::act::{Edit, Timer};
 use sqlx::PgConnection;
 
 use super::edit;
@@ -67,7 +67,7 @@ impl Correction {
         let row = self.row_after(&found);
         let changes = Changes {
             saga,
-            subscriber: control::act::EMITTER,
+            subscriber: protocol::act::EMITTER,
             keyed_by_field: self.saga.keyed_by_field(),
             rows: vec![(&row, self.after.has_ended)],
             found: &[],

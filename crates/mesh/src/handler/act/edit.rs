@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use anyhow::{Context, bail, ensure};
-use control::act::{Change, Edit, Found, NewValue};
 use envelope::ids;
 use envelope::json::Json;
+use protocol::act::{Change, Edit, Found, NewValue};
 use uuid::Uuid;
 
 use crate::handler::saga::table::Row;

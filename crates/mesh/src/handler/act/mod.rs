@@ -7,9 +7,9 @@ pub(crate) mod offer;
 use std::sync::Arc;
 
 use anyhow::{Context, anyhow};
-use control::act::{Done, EMITTER, Edit, Record};
+use capture::StoredEvent;
 use envelope::FlowContext;
-use replay::StoredEvent;
+use protocol::act::{Done, EMITTER, Edit, Record};
 use sqlx::PgPool;
 use time::OffsetDateTime;
 

@@ -3,17 +3,17 @@
 use std::sync::Arc;
 
 use anyhow::{Context, anyhow, bail, ensure};
-use contracts::offer::EncodedVersion;
 use envelope::EventType;
 use envelope::json::Json;
+use sagamesh_contracts::offer::EncodedVersion;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
 use crate::handler::failure::{Failure, OrReject};
-use crate::handler::remote::effects::{Allowed, Answered, Effect, is_plain};
-use crate::handler::remote::library::{CHECK_WITHIN, Endpoint, Program};
 use crate::handler::tx::untyped::{UntypedEvent, UntypedVersion};
 use crate::outbox::schedule::changes::spellings;
+use crate::sidecar::handler::effects::{Allowed, Answered, Effect, is_plain};
+use crate::sidecar::handler::library::{CHECK_WITHIN, Endpoint, Program};
 
 /// Tells how a body violates a schema, if it does.
 pub type SchemaCheck = Box<dyn Fn(&RawValue) -> Option<String> + Send + Sync>;
@@ -36,7 +36,7 @@ pub struct RemoteOffer {
 
 /// An offered event, with the means to check and write its body.
 pub(crate) enum Offer {
-    Rust(contracts::Offer),
+    Rust(sagamesh_contracts::Offer),
     /// Its program has a library, which knows the type and the downcasts.
     Library(RemoteOffer, Arc<dyn Program>),
     /// Only its schema is known.
@@ -103,7 +103,7 @@ fn complete(body: &str, key_field: &str, key: &str, schema: &Value) -> anyhow::R
     Ok(Json::Object(fields))
 }
 
-fn of_rust(offer: &contracts::Offer, body: &Json) -> anyhow::Result<UntypedEvent> {
+fn of_rust(offer: &sagamesh_contracts::Offer, body: &Json) -> anyhow::Result<UntypedEvent> {
     let encoded = offer.encode(&body.to_string());
     let encoded = encoded.with_context(|| format!("the body does not fit {}", offer.event_type))?;
     let version =

@@ -7,7 +7,7 @@ use serde_json::value::RawValue;
 use super::codec::{self, StateError};
 use super::definition::Saga;
 use crate::handler::failure::{Failure, OrReject};
-use crate::handler::remote::library::Endpoint;
+use crate::sidecar::handler::library::Endpoint;
 
 /// The place where a saga's type is known.
 #[derive(Clone)]

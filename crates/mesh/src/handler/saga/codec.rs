@@ -48,13 +48,13 @@ pub(crate) fn decode<S: Serialize + DeserializeOwned>(
     }
     let exact = Json::parse(json.as_bytes()).map_err(|error| StateError::Unreadable(error.to_string()))?;
     // A plain `Value` would round long numbers, even in fields that the upcast leaves alone.
-    let mut value = replay::state::from_json(&exact);
+    let mut value = capture::state::from_json(&exact);
     for version in stored..known.into() {
         let upcast = upcasts.iter().find(|(from, _)| i32::from(*from) == version);
         let (_, upcast) = upcast.ok_or(StateError::NoUpcast(version))?;
         value = upcast(value).map_err(|why| StateError::Upcast(version, why))?;
     }
-    parse(&replay::state::to_json(&value).to_string()).map_err(StateError::Unreadable)
+    parse(&capture::state::to_json(&value).to_string()).map_err(StateError::Unreadable)
 }
 
 /// Encodes a state, and returns it too as the next step will read it. So a value that JSON cannot hold, such as NaN, fails the
@@ -65,7 +65,7 @@ pub(crate) fn encode<S: Serialize + DeserializeOwned>(state: &S) -> Result<(Stri
     Ok((json, read_back))
 }
 
-pub(super) fn within_limit(json: String) -> Result<String, StateError> {
+pub(crate) fn within_limit(json: String) -> Result<String, StateError> {
     if json.len() > STATE_BYTES_MAX { Err(StateError::TooLarge(json.len())) } else { Ok(json) }
 }
 

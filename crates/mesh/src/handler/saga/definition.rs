@@ -1,7 +1,7 @@
 //! The traits that `#[saga]` implements.
 
-use contracts::Publishes;
 use envelope::{Event, Lift};
+use sagamesh_contracts::Publishes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use sqlx::PgExecutor;

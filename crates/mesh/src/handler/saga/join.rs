@@ -26,7 +26,7 @@ pub const PARTS_MAX: usize = 1_000;
 ///
 /// # Examples
 /// ```
-/// let mut join: mesh::Join = mesh::Join::of(["flight", "hotel", "car"]);
+/// let mut join: sagamesh::Join = sagamesh::Join::of(["flight", "hotel", "car"]);
 /// assert!(!join.done("hotel").completed);
 ///
 /// let decision = join.refused("flight");

@@ -15,7 +15,7 @@ use crate::handler::failure::Failure;
 use crate::outbox::schedule::changes::spellings;
 
 /// Locked states as JSON, whatever language the steps are in.
-pub(super) struct LockedRows {
+pub(crate) struct LockedRows {
     /// By their stored keys.
     entries: BTreeMap<String, Entry>,
     /// The stored key of each UUID that a step spells differently.
@@ -28,21 +28,21 @@ pub(super) struct LockedRows {
     spared: Vec<Uuid>,
 }
 
-pub(super) struct Entry {
-    pub(super) row: Row,
+pub(crate) struct Entry {
+    pub(crate) row: Row,
     /// The first step sets it from the state that it finds.
-    pub(super) has_ended: bool,
+    pub(crate) has_ended: bool,
 }
 
 /// The state that a step has left.
-pub(super) struct NewState {
+pub(crate) struct NewState {
     /// `None` for the default state, if none was stored.
-    pub(super) json: Option<String>,
-    pub(super) version: u16,
-    pub(super) has_ended: bool,
+    pub(crate) json: Option<String>,
+    pub(crate) version: u16,
+    pub(crate) has_ended: bool,
 }
 
-pub(super) fn check_key(saga: &str, key: &str) -> Result<(), Failure> {
+pub(crate) fn check_key(saga: &str, key: &str) -> Result<(), Failure> {
     if key.is_empty() || key.len() > KEY_BYTES_MAX {
         return Err(Failure::Reject(anyhow!("saga {saga}: a key has 1 to {KEY_BYTES_MAX} bytes")));
     }
@@ -50,7 +50,7 @@ pub(super) fn check_key(saga: &str, key: &str) -> Result<(), Failure> {
 }
 
 impl LockedRows {
-    pub(super) async fn load(db: &mut PgConnection, saga: &str, keys: &[String]) -> Result<Self, Failure> {
+    pub(crate) async fn load(db: &mut PgConnection, saga: &str, keys: &[String]) -> Result<Self, Failure> {
         keys.iter().try_for_each(|key| check_key(saga, key))?;
         let rows = table::lock(db, saga, keys).await?;
         let differing = keys.iter().zip(&rows).filter(|(key, row)| **key != row.key);
@@ -63,13 +63,13 @@ impl LockedRows {
         self.respelled.get(key).map_or(key, String::as_str)
     }
 
-    pub(super) fn entry(&mut self, key: &str) -> anyhow::Result<&mut Entry> {
+    pub(crate) fn entry(&mut self, key: &str) -> anyhow::Result<&mut Entry> {
         let stored_key = self.stored_key(key).to_owned();
         self.entries.get_mut(&stored_key).context("the saga's state was not locked")
     }
 
     /// Accepts the state that the step for `event` left. Returns whether it differs from the stored one.
-    pub(super) fn put(&mut self, key: &str, event: &Metadata, state: NewState) -> Result<bool, Failure> {
+    pub(crate) fn put(&mut self, key: &str, event: &Metadata, state: NewState) -> Result<bool, Failure> {
         let Entry { row, has_ended } = self.entry(key)?;
         let is_changed = state.json != row.state;
         let new = Row { key: row.key.clone(), state: state.json, version: state.version.into(), steps: row.steps + 1 };
@@ -84,7 +84,7 @@ impl LockedRows {
         Ok(is_changed)
     }
 
-    pub(super) async fn save(
+    pub(crate) async fn save(
         self,
         db: &mut PgConnection,
         outline: &SagaOutline,
@@ -151,7 +151,7 @@ impl<S: Saga> Locked<S> {
 }
 
 /// Only a state of a newer version is retried: during a rollout, the build that wrote it is about to take over.
-pub(super) fn failure(saga: &str, key: &str, error: StateError) -> Failure {
+pub(crate) fn failure(saga: &str, key: &str, error: StateError) -> Failure {
     let kind = if matches!(error, StateError::Newer { .. }) { Failure::Retry } else { Failure::Reject };
     kind(anyhow::Error::new(error).context(format!("saga {saga}, key {key}")))
 }

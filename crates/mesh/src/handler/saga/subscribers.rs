@@ -2,7 +2,7 @@
 
 use std::marker::PhantomData;
 
-use contracts::Publishes;
+use sagamesh_contracts::Publishes;
 
 use super::definition::{PureStep, TxStep};
 use super::effects::Effects;

@@ -1,7 +1,7 @@
 //! Stages the record of an operator's act, which is the cause of whatever else the act publishes.
 
-use control::act::EVENT;
 use envelope::{EventType, Metadata, SubjectError, Timestamp};
+use protocol::act::EVENT;
 use uuid::Uuid;
 
 use super::{Origin, Tx};

@@ -21,7 +21,7 @@ impl Tx {
     ///
     /// # Examples
     /// ```
-    /// use mesh::prelude::*;
+    /// use sagamesh::prelude::*;
     ///
     /// const TENANT: ContextKey<String> = ContextKey::new("tenant");
     ///

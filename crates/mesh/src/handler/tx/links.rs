@@ -16,7 +16,7 @@ impl Tx {
     ///
     /// # Examples
     /// ```
-    /// use mesh::{Failure, Tx};
+    /// use sagamesh::{Failure, Tx};
     /// # #[derive(serde::Serialize, serde::Deserialize)]
     /// # struct SeatHeld { order: String }
     /// # impl envelope::Event for SeatHeld {

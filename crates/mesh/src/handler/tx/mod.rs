@@ -65,7 +65,7 @@ pub(crate) use repeat::{REQUEST_DIGEST, StoredReply};
 ///
 /// # Examples
 /// ```
-/// use mesh::{Failure, Tx};
+/// use sagamesh::{Failure, Tx};
 /// # #[derive(serde::Serialize, serde::Deserialize)]
 /// # struct FlightBooked { trip: String }
 /// # impl envelope::Event for FlightBooked {

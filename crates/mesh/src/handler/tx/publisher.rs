@@ -30,7 +30,7 @@ use crate::postgres::sandboxed;
 /// #     const MAJOR: u16 = 1; const REVISION: u16 = 1;
 /// #     fn key(&self) -> String { self.trip.clone() }
 /// # }
-/// async fn request(pool: &sqlx::PgPool, events: &mesh::Publisher, trip: String) -> anyhow::Result<()> {
+/// async fn request(pool: &sqlx::PgPool, events: &sagamesh::Publisher, trip: String) -> anyhow::Result<()> {
 ///     let mut tx = pool.begin().await?;
 ///     sqlx::query("insert into trip (id) values ($1)").bind(&trip).execute(&mut *tx).await?;
 ///     events.publish(&mut tx, &TripRequested { trip }).await?;

@@ -1,8 +1,8 @@
 //! Supports failover recovery: redoing a lost transaction whose events are in the stream, and refusing events of held keys.
 
 use bytes::Bytes;
+use capture::StoredEvent;
 use envelope::{FlowContext, Timestamp};
-use replay::StoredEvent;
 use std::collections::HashSet;
 use std::sync::Arc;
 use uuid::Uuid;

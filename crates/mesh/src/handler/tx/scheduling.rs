@@ -40,7 +40,7 @@ impl Tx {
     /// ```
     /// use std::time::Duration;
     ///
-    /// use mesh::{Failure, Tx};
+    /// use sagamesh::{Failure, Tx};
     /// # #[derive(serde::Serialize, serde::Deserialize)]
     /// # struct HoldExpired { trip: String }
     /// # impl envelope::Event for HoldExpired {

@@ -149,7 +149,7 @@ fn is_typed(body: &[u8]) -> bool {
 #[test]
 fn known_parser_breakers_are_parsed_or_rejected() {
     let good = json!({ "currency": "EUR", "lines": [{ "quantity": 1, "unit_price": 1_999 }] });
-    let bodies = testkit::bodies::variations(&good);
+    let bodies = sagamesh_testkit::bodies::variations(&good);
     let typed = bodies.iter().filter(|body| is_typed(body)).count();
     assert!(typed > 0 && typed < bodies.len() / 2, "{typed} of {} are typed", bodies.len());
 }

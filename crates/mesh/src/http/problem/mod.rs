@@ -37,7 +37,7 @@ const RETRY_AFTER: Duration = Duration::from_secs(1);
 ///
 /// # Examples
 /// ```
-/// use mesh::http::{FieldError, Problem};
+/// use sagamesh::http::{FieldError, Problem};
 ///
 /// let problem = Problem::invalid(vec![FieldError::new("seats", "must be at least 1")]);
 /// assert_eq!(problem.status().as_u16(), 422);

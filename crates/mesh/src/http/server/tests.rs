@@ -91,7 +91,7 @@ async fn a_drain_answers_what_is_in_flight_and_takes_no_more() {
         async move { lifecycle.drain(Duration::from_secs(120)).await }
     });
     served.lifecycle.soft().cancelled().await;
-    testkit::wait::until("no connection is accepted", Duration::from_secs(60), || async {
+    sagamesh_testkit::wait::until("no connection is accepted", Duration::from_secs(60), || async {
         match tokio::net::TcpStream::connect(served.address).await {
             Err(_) => Ok(()),
             Ok(_) => Err("accepted"),

@@ -13,7 +13,7 @@ mod removal;
 use std::sync::Arc;
 use std::time::Duration;
 
-use nats_rules::Config;
+use protocol::nats::Config;
 use sqlx::PgPool;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
@@ -128,7 +128,7 @@ impl Janitor {
         let stream = self.stream_config().await;
         let inbox = stream.as_ref().and_then(|stream| self.inbox_retention(stream));
         // The events that the stream keeps for a consumer may have to be published again too.
-        let outbox_sent = stream.as_ref().map(|stream| outbox_sent + nats_rules::retention::extension(stream));
+        let outbox_sent = stream.as_ref().map(|stream| outbox_sent + protocol::nats::retention::extension(stream));
         let tables = [
             (RecordKind::OutboxSent, outbox_sent),
             (RecordKind::Idempotency, Some(idempotency)),
@@ -230,8 +230,12 @@ impl Janitor {
             metrics::janitor_failed("retention");
             tracing::error!(%error, "the inbox is kept longer than configured");
         }
-        inbox_retention(self.retention.inbox, nats_rules::duration(stream, "max_age"), self.retention.redrive_horizon)
-            .unwrap_or_else(|error| error.needed)
+        inbox_retention(
+            self.retention.inbox,
+            protocol::nats::duration(stream, "max_age"),
+            self.retention.redrive_horizon,
+        )
+        .unwrap_or_else(|error| error.needed)
     }
 }
 
@@ -255,7 +259,8 @@ pub(crate) async fn check(retention: Retention, broker: &Broker) -> Result<(), I
 
 /// The setting only has to suit the declared age. The service that an extension waits for must be able to start.
 fn check_setting(retention: Retention, stream: &Config) -> Result<(), InboxTooShort> {
-    inbox_retention(retention.inbox, nats_rules::retention::declared_age(stream), retention.redrive_horizon).map(drop)
+    inbox_retention(retention.inbox, protocol::nats::retention::declared_age(stream), retention.redrive_horizon)
+        .map(drop)
 }
 
 async fn stream_config(broker: &Broker) -> Result<Config, String> {

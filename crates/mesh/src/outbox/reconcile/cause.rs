@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use control::outbox::Reconciliation;
+use protocol::outbox::Reconciliation;
 use time::OffsetDateTime;
 
 use crate::nats::stream::StreamState;

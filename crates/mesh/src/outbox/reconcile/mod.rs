@@ -15,7 +15,7 @@ mod stretch;
 use std::sync::Arc;
 use std::time::Duration;
 
-use control::outbox::Reconciliation;
+use protocol::outbox::Reconciliation;
 use time::OffsetDateTime;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;

@@ -1,6 +1,6 @@
 //! Stores the state of comparisons in one row, shared by all replicas and across restarts.
 
-use control::outbox::Reconciliation;
+use protocol::outbox::Reconciliation;
 use sqlx::{PgExecutor, PgPool};
 use time::OffsetDateTime;
 

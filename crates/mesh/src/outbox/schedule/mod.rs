@@ -7,8 +7,8 @@ pub(crate) mod timers;
 
 use std::time::Duration;
 
-use control::explain::Scheduled;
 use envelope::{Metadata, Timestamp, ids};
+use protocol::explain::Scheduled;
 use sqlx::{PgConnection, PgPool};
 use time::OffsetDateTime;
 use uuid::Uuid;

@@ -1,6 +1,6 @@
 //! Finds and changes single scheduled events, for an operator's acts.
 
-use control::act::Timer;
+use protocol::act::Timer;
 use sqlx::{PgConnection, PgPool};
 use time::OffsetDateTime;
 use uuid::Uuid;

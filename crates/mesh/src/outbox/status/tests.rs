@@ -1,6 +1,6 @@
 //! Tests the gauges of the outbox and the dead letters.
 
-use testkit::wait;
+use sagamesh_testkit::wait;
 
 use super::*;
 use crate::postgres::schema;

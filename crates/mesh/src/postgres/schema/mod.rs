@@ -22,7 +22,7 @@ use target::Target;
 
 /// The runtime's own tables.
 pub(crate) static MESH: LazyLock<Migrator> = LazyLock::new(|| {
-    let mut migrator = sqlx::migrate!("../../migrations/mesh");
+    let mut migrator = sqlx::migrate!("./migrations");
     migrator.create_schema("mesh");
     migrator.dangerous_set_table_name("mesh._sqlx_migrations");
     migrator
@@ -287,11 +287,11 @@ async fn exists(connection: &mut PgConnection, table: &str) -> sqlx::Result<bool
 
 /// A database for one test, with the runtime's tables.
 #[cfg(test)]
-pub(crate) async fn migrated() -> testkit::TestDatabase {
+pub(crate) async fn migrated() -> sagamesh_testkit::TestDatabase {
     let migrate = |url: String| async move {
         migrate(&url.parse::<sqlx::postgres::PgConnectOptions>()?, &Migrator::DEFAULT).await
     };
-    testkit::database("mesh", migrate).await.unwrap()
+    sagamesh_testkit::database("mesh", migrate).await.unwrap()
 }
 
 #[cfg(test)]

@@ -67,9 +67,9 @@ fn may_pass(error: &sqlx::Error) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use sagamesh_testkit::{Postgres, PostgresOptions};
     use sqlx::migrate::Migrator;
     use sqlx::{Connection, PgConnection};
-    use testkit::{Postgres, PostgresOptions};
 
     use super::*;
     use crate::postgres::schema::migrate_service;
@@ -78,7 +78,7 @@ mod tests {
     async fn a_migration_waits_for_its_database_and_reads_its_password_again() {
         let postgres = Postgres::start(PostgresOptions::new().without_fsync()).await.unwrap();
         postgres.create_role_database("orders", "orders").await.unwrap();
-        let folder = testkit::scratch::dir("password").unwrap();
+        let folder = sagamesh_testkit::scratch::dir("password").unwrap();
         let file = folder.path().join("token");
         let change_password = async |password: &str| {
             let mut admin = PgConnection::connect(&postgres.url("postgres")).await.unwrap();

@@ -3,10 +3,10 @@
 use std::str::FromStr;
 
 use futures_util::future::try_join_all;
+use sagamesh_testkit::TestDatabase;
 use sqlx::migrate::MigrationType;
 use sqlx::postgres::PgConnectOptions;
 use sqlx::{AssertSqlSafe, SqlSafeStr};
-use testkit::TestDatabase;
 
 use super::*;
 
@@ -20,7 +20,7 @@ pub(super) fn service(count: i64) -> Migrator {
 }
 
 pub(super) async fn empty() -> (TestDatabase, PgConnectOptions) {
-    let database = testkit::database("empty", |_| async { Ok::<_, sqlx::Error>(()) }).await.unwrap();
+    let database = sagamesh_testkit::database("empty", |_| async { Ok::<_, sqlx::Error>(()) }).await.unwrap();
     let options = PgConnectOptions::from_str(database.url()).unwrap();
     (database, options)
 }
@@ -152,7 +152,7 @@ async fn a_migration_that_has_to_wait_for_a_table_lets_others_use_it() {
     let mut reader = database.pool().begin().await.unwrap();
     sqlx::query("lock table t1 in access share mode").execute(&mut *reader).await.unwrap();
     let migrating = tokio::spawn(async move { migrate(&options, &Migrator::with_migrations(migrations)).await });
-    testkit::wait::until("the migration to wait", Duration::from_secs(60), || async {
+    sagamesh_testkit::wait::until("the migration to wait", Duration::from_secs(60), || async {
         let waiting = "select count(*) from pg_locks where not granted and relation = 't1'::regclass";
         let waiting: i64 = sqlx::query_scalar(waiting).fetch_one(database.pool()).await.unwrap();
         if waiting == 1 { Ok(()) } else { Err("it does not") }

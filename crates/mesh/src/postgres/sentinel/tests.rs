@@ -1,8 +1,8 @@
 //! Tests the sentinel on the cases that it shares with the libraries.
 
+use sagamesh_testkit::{Postgres, PostgresOptions, wait};
 use serde::Deserialize;
 use sqlx::{AssertSqlSafe, Connection};
-use testkit::{Postgres, PostgresOptions, wait};
 
 use super::*;
 use crate::base::shared_cases;

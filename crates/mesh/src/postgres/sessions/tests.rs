@@ -1,8 +1,8 @@
 //! Tests the runtime's database sessions.
 
+use sagamesh_testkit::TestDatabase;
 use sqlx::Connection;
 use sqlx::postgres::PgPoolOptions;
-use testkit::TestDatabase;
 
 use super::*;
 use crate::postgres::schema;

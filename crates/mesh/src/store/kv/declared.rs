@@ -1,10 +1,10 @@
 //! Verifies a service's buckets. They are declared in `nats/`, and never created by a service.
 
-use nats_rules::GRANT;
+use protocol::nats::GRANT;
 use std::sync::{Arc, Once};
 
 use async_nats::jetstream::context::GetStreamErrorKind;
-use nats_rules::Config;
+use protocol::nats::Config;
 use serde_json::json;
 
 use super::{DEAD, INBOX};
@@ -40,16 +40,16 @@ impl Buckets {
 
     /// Checks that the buckets exist and have the settings that this build needs.
     pub(crate) async fn check(&self, broker: &Broker) -> Result<(), DeclaredError> {
-        let events_age = nats_rules::duration(&config_of(broker, STREAM, STREAM).await?, "max_age");
+        let events_age = protocol::nats::duration(&config_of(broker, STREAM, STREAM).await?, "max_age");
         let mut forgetful = Vec::new();
         for bucket in &self.names {
             let config = config_of(broker, bucket, &Bucket::stream_of(bucket)).await?;
-            let violations = nats_rules::bucket(bucket, &config, events_age);
+            let violations = protocol::nats::bucket(bucket, &config, events_age);
             if !violations.is_empty() {
                 let differences = violations.into_iter().map(|violation| violation.why).collect();
                 return Err(DeclaredError::Drifted { bucket: bucket.clone(), differences });
             }
-            if nats_rules::forgets_at_restart(&config) {
+            if protocol::nats::forgets_at_restart(&config) {
                 forgetful.push(bucket);
             }
         }

@@ -3,8 +3,8 @@
 
 use std::collections::BTreeSet;
 
+use capture::erasure::{self, Messages, Order, Record, Search};
 use futures_util::future::try_join_all;
-use replay::erasure::{self, Messages, Order, Record, Search};
 use uuid::Uuid;
 
 use super::dead_letters::Letter;

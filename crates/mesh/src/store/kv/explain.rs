@@ -2,9 +2,9 @@
 
 use std::collections::{HashMap, HashSet};
 
-use control::explain::{Blocked, Blocker, Delivered};
-use control::gap::Acceptance;
-use control::subscriber::{PAUSED, Resume};
+use protocol::explain::{Blocked, Blocker, Delivered};
+use protocol::gap::Acceptance;
+use protocol::subscriber::{PAUSED, Resume};
 use sqlx::PgPool;
 use uuid::Uuid;
 

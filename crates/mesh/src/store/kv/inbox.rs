@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use control::subscriber::Pause;
+use protocol::subscriber::Pause;
 use uuid::Uuid;
 
 use super::dead_letters::Letters;

@@ -1,8 +1,8 @@
 //! The service's position in the stream and the gaps that were accepted, in the bucket of dead letters, whose entries never expire.
 //! Each key has two tokens, so no dead-letter pattern matches it.
 
-use control::gap::Acceptance;
-use replay::erasure::Order;
+use capture::erasure::Order;
+use protocol::gap::Acceptance;
 
 use crate::delivery::ReadPosition;
 use crate::nats::bucket::{Bucket, KvError, Lifetime};

@@ -70,9 +70,9 @@ pub(super) async fn make(
         limits: limits(inbox, call),
     };
     let made = if inbox.is_replaying {
-        let hint = if limited.limits.is_some() { replay::give_up::POSSIBLE } else { "" };
+        let hint = if limited.limits.is_some() { capture::give_up::POSSIBLE } else { "" };
         let captured = captured(pool, &delivery).await?;
-        captured.ok_or_else(|| anyhow!("{}{hint}", replay::protocol::NO_CALL_RESULT))?
+        captured.ok_or_else(|| anyhow!("{}{hint}", capture::protocol::NO_CALL_RESULT))?
     } else if !is_recovery && !inbox.context.history.is_verified() {
         return Err(inbox.context.history.standing().refusal().into());
     } else if attempts > 1
@@ -98,12 +98,12 @@ pub(super) async fn make(
 }
 
 /// Rejects a call that `explore` may not make for its demo requests. The dead letter tells it which one they have reached.
-pub(super) fn check_allowed(inbox: &SqlInbox, subscriber: &str) -> Result<(), Failure> {
+pub(crate) fn check_allowed(inbox: &SqlInbox, subscriber: &str) -> Result<(), Failure> {
     let Some(allowed) = &inbox.context.real_calls else { return Ok(()) };
     if allowed.split(',').any(|call| call.split_once('/') == Some((inbox.context.name, subscriber))) {
         return Ok(());
     }
-    Err(Failure::Reject(anyhow!(replay::protocol::CALL_NOT_ALLOWED)))
+    Err(Failure::Reject(anyhow!(capture::protocol::CALL_NOT_ALLOWED)))
 }
 
 /// The limits at which the call gives up. A recovery repeats decisions and makes none, and in a replay no time passes.
@@ -114,14 +114,14 @@ fn limits(inbox: &SqlInbox, call: &dyn PreparedCall) -> Option<Limits> {
 
 /// Tells the handler how its call has ended.
 fn conclude(call: &mut dyn PreparedCall, key: Uuid, stored: String) {
-    match replay::give_up::error_in(&stored) {
+    match capture::give_up::error_in(&stored) {
         Some(error) => call.give_up(GaveUp { key, error }),
         None => call.answer(stored),
     }
 }
 
 /// The idempotency key of a delivery.
-pub(super) fn key(inbox: &SqlInbox, event_id: Uuid, subscriber: &str) -> Uuid {
+pub(crate) fn key(inbox: &SqlInbox, event_id: Uuid, subscriber: &str) -> Uuid {
     ids::derive_named(event_id, &format!("{}/{subscriber}", inbox.context.name), KEY_LABEL)
 }
 

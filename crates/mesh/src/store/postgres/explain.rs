@@ -1,7 +1,7 @@
 //! Reads what happened to given events in this service, for `meshctl flows` and captures.
 
-use control::explain::{Blocked, Blocker, Delivered, Redrive};
 use envelope::Timestamp;
+use protocol::explain::{Blocked, Blocker, Delivered, Redrive};
 use sqlx::PgPool;
 use uuid::Uuid;
 

@@ -4,10 +4,10 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use control::explain::{Blocked, Delivered};
-use control::gap::Acceptance;
-use control::subscriber::{Pause, Resume};
 use futures_util::FutureExt;
+use protocol::explain::{Blocked, Delivered};
+use protocol::gap::Acceptance;
+use protocol::subscriber::{Pause, Resume};
 use sqlx::PgPool;
 use tokio::time::Instant;
 use uuid::Uuid;
@@ -155,7 +155,7 @@ impl Inbox for SqlInbox {
             }
         }
         if units.iter().any(|unit| unit.subscriber.library().is_some_and(|it| it.gathering.is_some())) {
-            return super::remote::list::run(&self, units).await;
+            return crate::sidecar::store::list::run(&self, units).await;
         }
         Ok(self.context.links.bound(batch::transaction(&self, &units)).await?)
     }
@@ -179,7 +179,7 @@ impl Inbox for SqlInbox {
     }
 
     fn checks_pause(&self, subscriber: &str) -> bool {
-        super::remote::shortcut::find(self, subscriber).is_some()
+        crate::sidecar::store::shortcut::find(self, subscriber).is_some()
     }
 
     async fn reserve_start(&self, name: &str, rate: Rate, within: Duration) -> Result<Option<Duration>, Outage> {
@@ -215,7 +215,7 @@ impl Inbox for SqlInbox {
 
 impl SqlInbox {
     async fn run_in_program(&self, execution: Execution<Letter>, remote: &dyn RemoteClaim) -> Ended {
-        let ended = super::remote::run(self, execution, remote, None).boxed().await;
+        let ended = crate::sidecar::store::run(self, execution, remote, None).boxed().await;
         ended.unwrap_or_else(|Outage(why)| Ended::Outage(why))
     }
 
@@ -279,7 +279,7 @@ impl Execution<Letter> {
 
     /// Claims a delivery that another program will claim, and rolls back. So duplicates, order and held keys have one set of rules.
     /// `None` if nothing is in the program's way.
-    pub(super) async fn try_claim(&self, inbox: &SqlInbox) -> Option<Ended> {
+    pub(crate) async fn try_claim(&self, inbox: &SqlInbox) -> Option<Ended> {
         let mut tx = match self.begin(inbox).await {
             Ok(tx) => tx,
             Err(ended) => return Some(ended),

@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use nats_rules::KeyOrder;
+use protocol::nats::KeyOrder;
 use tokio::time::{Instant, timeout};
 
 use super::SqlInbox;
@@ -39,7 +39,7 @@ pub(super) async fn keep(inbox: &SqlInbox, subscribers: &[&'static str], setting
                     pause
                 }
                 Err(error) => {
-                    tracing::debug!(%error, "the setting {} could not be stored yet", nats_rules::KEY_ORDER);
+                    tracing::debug!(%error, "the setting {} could not be stored yet", protocol::nats::KEY_ORDER);
                     confirmations = 0;
                     RETRY_AFTER
                 }

@@ -10,7 +10,7 @@ use crate::handler::tx::{Database, Worker};
 
 pub(crate) mod attempts;
 pub(crate) mod batch;
-mod calls;
+pub(crate) mod calls;
 pub(crate) mod claims;
 pub(crate) mod dead_letter;
 pub(crate) mod erasure;
@@ -25,18 +25,17 @@ mod pacing;
 mod read_position;
 pub(crate) mod rebuild;
 mod rehearsal;
-mod remote;
 
 /// The tables of the schema `mesh`.
 #[derive(Debug, Clone)]
 pub(crate) struct SqlInbox {
     pub(crate) pool: PgPool,
-    database: Database,
+    pub(crate) database: Database,
     pub(crate) context: Arc<ServiceContext>,
-    lookups: Arc<remote::lookup::Lookups>,
-    shortcuts: Arc<remote::shortcut::Shortcuts>,
+    pub(crate) lookups: Arc<crate::sidecar::store::lookup::Lookups>,
+    pub(crate) shortcuts: Arc<crate::sidecar::store::shortcut::Shortcuts>,
     /// Outside calls are never made, and take their results from the capture.
-    is_replaying: bool,
+    pub(crate) is_replaying: bool,
 }
 
 impl SqlInbox {
@@ -57,7 +56,7 @@ impl SqlInbox {
     }
 
     /// Fails while the database may have been rolled back. A delivery that was parked then would block a lost one of its key.
-    fn require_verified(&self) -> sqlx::Result<()> {
+    pub(crate) fn require_verified(&self) -> sqlx::Result<()> {
         let history = &self.context.history;
         if self.database.worker == Worker::Recovery || history.is_verified() {
             Ok(())
@@ -67,7 +66,7 @@ impl SqlInbox {
     }
 
     /// Runs statements outside a handler's transaction.
-    async fn ask<T>(&self, statements: impl Future<Output = sqlx::Result<T>>) -> Result<T, Outage> {
+    pub(crate) async fn ask<T>(&self, statements: impl Future<Output = sqlx::Result<T>>) -> Result<T, Outage> {
         Ok(self.context.links.bound(statements).await?)
     }
 }

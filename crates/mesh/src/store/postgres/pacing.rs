@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use control::subscriber::{Pause, Resume};
 use envelope::Timestamp;
+use protocol::subscriber::{Pause, Resume};
 use sqlx::PgPool;
 
 use super::{SqlInbox, dead_letter};
@@ -34,7 +34,7 @@ pub(super) async fn pause(inbox: &SqlInbox, subscriber: &str) -> sqlx::Result<Op
     }))
 }
 
-/// The condition computes [`control::subscriber::revision`].
+/// The condition computes [`protocol::subscriber::revision`].
 pub(super) async fn set_pause(
     pool: &PgPool,
     subscriber: &str,

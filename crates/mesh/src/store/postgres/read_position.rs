@@ -1,6 +1,6 @@
 //! The service's position in the stream and the gaps that were accepted, in `mesh.history`.
 
-use control::gap::Acceptance;
+use protocol::gap::Acceptance;
 use serde_json::json;
 use sqlx::PgPool;
 

@@ -8,11 +8,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::anyhow;
-use control::dead::Filter;
-use control::operation::Action;
-use control::rehearsal::{Event, Rehearsal, Rehearsed};
 use envelope::{Metadata, Timestamp};
 use futures_util::FutureExt;
+use protocol::dead::Filter;
+use protocol::operation::Action;
+use protocol::rehearsal::{Event, Rehearsal, Rehearsed};
 use serde::Deserialize;
 use time::OffsetDateTime;
 use tokio::time::Instant;
@@ -22,7 +22,6 @@ use super::SqlInbox;
 use super::dead_letter::record::LoadedLetter;
 use super::dead_letter::{Letter, held_order, preview};
 use super::inbox::Step;
-use super::remote::ticket::{self, Purpose};
 use crate::base::panics;
 use crate::base::patience;
 use crate::delivery::dead_letter::plan::Plan;
@@ -30,9 +29,10 @@ use crate::delivery::registry::RemoteClaim;
 use crate::delivery::{Ended, ErasedSubscriber, Execution, Prepared, Registry, Runs};
 use crate::handler::failure::Failure;
 use crate::handler::kind::Kind;
-use crate::handler::remote::library::EVENT;
 use crate::handler::tx::limits::SHARED_MAX;
 use crate::handler::tx::{Origin, Tx};
+use crate::sidecar::handler::library::EVENT;
+use crate::sidecar::store::ticket::{self, Purpose};
 
 /// The most dead letters in one rehearsal. It holds their locks on live rows until it ends.
 const LETTERS_MAX: usize = 50;

@@ -1,9 +1,9 @@
 //! Checks a subscriber's name, and its declarations in the catalogue and the durable consumer.
 
 use anyhow::Context;
-use contracts::catalogue::ServiceEntry;
 use envelope::EventType;
-use nats_rules::covers;
+use protocol::nats::covers;
+use sagamesh_contracts::catalogue::ServiceEntry;
 use serde::Deserialize;
 
 use super::trial::Trial;

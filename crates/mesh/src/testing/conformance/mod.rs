@@ -107,7 +107,7 @@ type Outcome<T = ()> = Result<T, ConformanceError>;
 /// numbers that the database generates.
 ///
 /// ```no_run
-/// # use mesh::testing::{Declared, TestBed, conformance};
+/// # use sagamesh::testing::{Declared, TestBed, conformance};
 /// # async fn example<E: envelope::Event, G>(bed: impl AsyncFn() -> (G, TestBed), created: E) {
 /// const DECLARED: Declared = Declared {
 ///     catalogue: "../../events/catalogue/payments.json",

@@ -2,10 +2,10 @@
 
 use std::path::Path;
 
-use mesh::prelude::*;
-use mesh::testing::TestBed;
-use mesh::{BatchSubscriber, Table};
-use replay::{Flow, Pseudonyms};
+use ::capture::{Flow, Pseudonyms};
+use sagamesh::prelude::*;
+use sagamesh::testing::TestBed;
+use sagamesh::{BatchSubscriber, Table};
 use serde_json::{Value, json};
 use uuid::Uuid;
 
@@ -59,8 +59,8 @@ impl BatchSubscriber for Charge {
         Ok(vec![Handled::Effect; batch.len()])
     }
 
-    fn policy(&self) -> mesh::Policy {
-        mesh::Policy { attempts_max: 1, ..mesh::Policy::default() }
+    fn policy(&self) -> sagamesh::Policy {
+        sagamesh::Policy { attempts_max: 1, ..sagamesh::Policy::default() }
     }
 }
 

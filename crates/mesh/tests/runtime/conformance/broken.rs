@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
-use mesh::{BatchSubscriber, Failure, Handled, OrReject, Received, Subscriber, Tx};
+use sagamesh::{BatchSubscriber, Failure, Handled, OrReject, Received, Subscriber, Tx};
 use sqlx::{PgExecutor, PgPool};
 use uuid::Uuid;
 

@@ -1,7 +1,7 @@
 //! A service refuses to start if its durable consumer is missing or has drifted, and waits if it is deleted later.
 
 use async_nats::jetstream::stream::Stream;
-use mesh::testing::Running;
+use sagamesh::testing::Running;
 use serde_json::{Value, json};
 use uuid::Uuid;
 
@@ -13,7 +13,7 @@ use crate::world::{World, declare_stream, durable, stream};
 async fn start_with(world: &World, change: impl FnOnce(&mut Value)) -> anyhow::Result<Running> {
     let mut declared = durable();
     change(&mut declared);
-    world.jetstream().await.delete_consumer_from_stream(SERVICE, mesh::STREAM).await.unwrap();
+    world.jetstream().await.delete_consumer_from_stream(SERVICE, sagamesh::STREAM).await.unwrap();
     declare_stream(&world.nats, &stream(), &declared).await;
     Running::start(service().subscribe(AnswerOpened::always()), world.config()).await
 }
@@ -75,7 +75,7 @@ async fn a_deleted_consumer_fails_readiness_and_skips_nothing_once_recreated() {
     world.until_count("select count(*) from effect", 1).await;
     until_trouble(&running, "").await;
 
-    let stream: Stream = world.jetstream().await.get_stream(mesh::STREAM).await.unwrap();
+    let stream: Stream = world.jetstream().await.get_stream(sagamesh::STREAM).await.unwrap();
     stream.delete_consumer(SERVICE).await.unwrap();
     publish(2).await;
     until_trouble(&running, "durable consumer `probe` on stream EVT does not exist").await;

@@ -1,8 +1,8 @@
 //! Each event has one effect, however often and to whichever replica it is delivered.
 
-use mesh::config::RelayMode;
-use mesh::testing::{Running, message};
-use mesh::{Failure, Handled, Received, Subscriber, Tx};
+use sagamesh::config::RelayMode;
+use sagamesh::testing::{Running, message};
+use sagamesh::{Failure, Handled, Received, Subscriber, Tx};
 use uuid::Uuid;
 
 use crate::probe::{Act, AnswerOpened, Opened, SERVICE, service};

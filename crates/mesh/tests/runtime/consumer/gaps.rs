@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use async_nats::jetstream::stream::Config;
 use envelope::Timestamp;
-use mesh::clock::{Clock, System};
+use sagamesh::clock::{Clock, System};
+use sagamesh_testkit::wait;
 use serde_json::{Value, json};
-use testkit::wait;
 
 use crate::fixtures::store::{Process, Store, Witness, on_both_stores};
 use crate::probe::SERVICE;
@@ -17,14 +17,14 @@ on_both_stores!(expired_events_stop_a_service_until_the_gap_is_accepted, a_servi
 
 async fn change_stream(store: Store<'_>, change: impl FnOnce(&mut Config)) {
     let jetstream = store.jetstream().await;
-    let mut config = jetstream.get_stream(mesh::STREAM).await.unwrap().cached_info().config.clone();
+    let mut config = jetstream.get_stream(sagamesh::STREAM).await.unwrap().cached_info().config.clone();
     change(&mut config);
     jetstream.update_stream(config).await.unwrap();
 }
 
 async fn expire_all(store: Store<'_>) {
     let jetstream = store.jetstream().await;
-    let info = async || jetstream.get_stream(mesh::STREAM).await.unwrap().cached_info().clone();
+    let info = async || jetstream.get_stream(sagamesh::STREAM).await.unwrap().cached_info().clone();
     let usual = info().await.config;
     let moment = Duration::from_millis(100);
     jetstream.update_stream(Config { max_age: moment, duplicate_window: moment, ..usual.clone() }).await.unwrap();
@@ -49,7 +49,7 @@ async fn publish_for_others(store: Store<'_>) {
 async fn expired_events_stop_a_service_until_the_gap_is_accepted(store: Store<'_>) {
     run_until_handled(store, 1).await.stop().await;
     store.publish(&[(1, 2)]).await;
-    let stream = store.jetstream().await.get_stream(mesh::STREAM).await.unwrap();
+    let stream = store.jetstream().await.get_stream(sagamesh::STREAM).await.unwrap();
     let missed_at = Timestamp::from_offset(stream.get_raw_message(2).await.unwrap().time);
     expire_all(store).await;
     store.publish(&[(1, 3)]).await;
@@ -80,7 +80,7 @@ async fn expired_events_stop_a_service_until_the_gap_is_accepted(store: Store<'_
 }
 
 async fn a_service_that_has_missed_nothing_goes_on(store: Store<'_>) {
-    let stream = store.jetstream().await.get_stream(mesh::STREAM).await.unwrap();
+    let stream = store.jetstream().await.get_stream(sagamesh::STREAM).await.unwrap();
     let mut filtered = stream.consumer_info(SERVICE).await.unwrap().config;
     filtered.filter_subject = "evt.probe.>".to_owned();
     stream.create_consumer(filtered).await.unwrap();

@@ -1,6 +1,6 @@
 //! A key's order across a service's subscribers, with the setting `mesh.key_order` and without.
 
-use mesh::testing::{Running, RunningKv};
+use sagamesh::testing::{Running, RunningKv};
 use serde_json::{Value, json};
 
 use super::ledger::{self, Audit, Cancel, Confirm, Mail, PARKED, Refund, add_fault, expect, handled, publish};

@@ -1,8 +1,8 @@
 //! Metrics distinguish two kinds of out-of-order event: a duplicate, and a late event that closes a gap.
 
 use envelope::headers::CE_SEQUENCE;
-use mesh::testing::message;
-use mesh::{Failure, Handled, Received, Subscriber, Tx};
+use sagamesh::testing::message;
+use sagamesh::{Failure, Handled, Received, Subscriber, Tx};
 use uuid::Uuid;
 
 use crate::probe::{Opened, service};

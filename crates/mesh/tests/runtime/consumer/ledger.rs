@@ -3,9 +3,9 @@
 //! Events with an odd number are `Opened`, and those with an even number `Answered`.
 
 use async_nats::jetstream;
-use mesh::prelude::*;
+use sagamesh::prelude::*;
+use sagamesh_testkit::wait;
 use serde_json::Value;
-use testkit::wait;
 use uuid::Uuid;
 
 use crate::probe::{Answered, Opened, SERVICE};
@@ -27,7 +27,7 @@ pub(super) async fn start(fields: Value) -> World {
 
 /// Changes the durable consumer while services run.
 pub(super) async fn reconfigure(jetstream: &jetstream::Context, change: impl FnOnce(&mut jetstream::consumer::Config)) {
-    let stream = jetstream.get_stream(mesh::STREAM).await.unwrap();
+    let stream = jetstream.get_stream(sagamesh::STREAM).await.unwrap();
     let mut config = stream.consumer_info(SERVICE).await.unwrap().config;
     change(&mut config);
     stream.update_consumer(config).await.unwrap();

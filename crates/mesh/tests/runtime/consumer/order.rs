@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use mesh::{Failure, Handled, Received, Subscriber, Tx};
+use sagamesh::{Failure, Handled, Received, Subscriber, Tx};
 use uuid::Uuid;
 
 use crate::probe::{Act, AnswerOpened, Answered, LOCK, Opened, opened, service};
@@ -56,7 +56,7 @@ async fn a_hanging_handler_releases_its_worker_slot() {
     });
     let mut config = world.config();
     config.process.concurrency = 1;
-    let running = mesh::testing::Running::start(service().subscribe(subscriber.clone()), config).await.unwrap();
+    let running = sagamesh::testing::Running::start(service().subscribe(subscriber.clone()), config).await.unwrap();
     let events: Vec<Opened> = (1..=30).map(|key| opened(key, 1)).collect();
     running.publish(&events).await.unwrap();
     world.until_count("select count(*) from effect", 29).await;
@@ -86,7 +86,7 @@ async fn slow_keys_leave_connections_to_other_subscribers() {
     config.database_connections_max = 8;
     config.process.concurrency = 6;
     let service = service().subscribe(AnswerOpened::script(|_| Act::Lock)).subscribe(NoteAnswer);
-    let running = mesh::testing::Running::start(service, config).await.unwrap();
+    let running = sagamesh::testing::Running::start(service, config).await.unwrap();
     let mut holder = world.pool().begin().await.unwrap();
     sqlx::query(LOCK).execute(&mut *holder).await.unwrap();
     running.publish(&Vec::from_iter((1..=12).map(|key| opened(key, 1)))).await.unwrap();

@@ -1,8 +1,8 @@
 //! Tests undecodable messages among valid ones.
 
 use envelope::{Event, RawMessage};
-use mesh::testing::message;
-use mesh::{Failure, Handled, Received, Subscriber, Tx};
+use sagamesh::testing::message;
+use sagamesh::{Failure, Handled, Received, Subscriber, Tx};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
@@ -83,8 +83,8 @@ impl Subscriber for ReadFragile {
         Ok(Handled::Effect)
     }
 
-    fn policy(&self) -> mesh::Policy {
-        mesh::Policy { attempts_max: 2, ..mesh::Policy::default() }
+    fn policy(&self) -> sagamesh::Policy {
+        sagamesh::Policy { attempts_max: 2, ..sagamesh::Policy::default() }
     }
 }
 

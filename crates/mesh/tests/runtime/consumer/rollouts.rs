@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use async_nats::jetstream::consumer::Config;
 use envelope::Timestamp;
-use mesh::clock::{Clock, System};
-use mesh::{Failure, Handled, Kv, Received, Service, Subscriber};
-use nats_rules::AWAITED_FOR;
+use protocol::nats::AWAITED_FOR;
+use sagamesh::clock::{Clock, System};
+use sagamesh::{Failure, Handled, Kv, Received, Service, Subscriber};
+use sagamesh_testkit::wait;
 use serde_json::json;
-use testkit::wait;
 use uuid::Uuid;
 
 use super::ledger::{self, Audit, Cancel, Confirm, PARKED, expect, handled, publish};

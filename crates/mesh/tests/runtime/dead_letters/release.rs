@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use mesh::Rate;
+use sagamesh::Rate;
 use serde_json::json;
 use tokio::time::Instant;
 

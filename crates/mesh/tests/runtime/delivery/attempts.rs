@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use mesh::testing::TestBed;
-use mesh::{DeadReason, Retry, RetryCause, Verdict};
+use sagamesh::testing::TestBed;
+use sagamesh::{DeadReason, Retry, RetryCause, Verdict};
 use sqlx::PgPool;
 use tokio::runtime::Builder;
 use tokio::task::spawn_blocking;

@@ -4,11 +4,11 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use mesh::testing::TestBed;
-use mesh::{BatchSubscriber, Failure, Handled, Received, Subscriber, Tx};
+use sagamesh::testing::TestBed;
+use sagamesh::{BatchSubscriber, Failure, Handled, Received, Subscriber, Tx};
+use sagamesh_testkit::TestDatabase;
 use sqlx::PgPool;
 use sqlx::postgres::PgPoolOptions;
-use testkit::TestDatabase;
 
 use crate::fixtures::log::Log;
 use crate::probe::{Opened, opened, service};

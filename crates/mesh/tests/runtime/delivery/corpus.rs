@@ -3,9 +3,9 @@
 use std::path::Path;
 
 use envelope::RawMessage;
-use mesh::{RetryCause, Verdict};
 use proptest::strategy::{Strategy, ValueTree};
 use proptest::test_runner::TestRunner;
+use sagamesh::{RetryCause, Verdict};
 use sqlx::PgPool;
 
 use super::bed;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use mesh::{DeadReason, ParkReason, Retry, RetryCause, Verdict};
+use sagamesh::{DeadReason, ParkReason, Retry, RetryCause, Verdict};
 use uuid::Uuid;
 
 use super::{bed, raw_event};

@@ -1,7 +1,7 @@
 //! A database outage during a handler uses no attempt, however the handler wraps the error.
 
-use mesh::testing::TestBed;
-use mesh::{Failure, Handled, OrReject, Received, Retry, RetryCause, Subscriber, Tx, Verdict};
+use sagamesh::testing::TestBed;
+use sagamesh::{Failure, Handled, OrReject, Received, Retry, RetryCause, Subscriber, Tx, Verdict};
 
 use super::raw_event;
 use crate::probe::{Opened, service};

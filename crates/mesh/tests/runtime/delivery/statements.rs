@@ -3,8 +3,10 @@
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use mesh::testing::TestBed;
-use mesh::{DeadReason, Failure, Handled, OrReject, ParkReason, Policy, Received, RetryCause, Subscriber, Tx, Verdict};
+use sagamesh::testing::TestBed;
+use sagamesh::{
+    DeadReason, Failure, Handled, OrReject, ParkReason, Policy, Received, RetryCause, Subscriber, Tx, Verdict,
+};
 use sqlx::{AssertSqlSafe, PgPool};
 
 use super::raw_event;

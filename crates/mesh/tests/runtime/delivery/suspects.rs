@@ -1,9 +1,9 @@
 //! Tests crash suspects: events whose deliveries were interrupted repeatedly, any of which may be the cause.
 
-use mesh::{Retry, RetryCause, Verdict};
+use sagamesh::{Retry, RetryCause, Verdict};
+use sagamesh_testkit::wait;
 use serde_json::{Value, json};
 use sqlx::PgPool;
-use testkit::wait;
 use uuid::Uuid;
 
 use super::{bed, raw_event};

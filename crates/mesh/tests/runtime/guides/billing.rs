@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use mesh::prelude::*;
+use sagamesh::prelude::*;
 
 const WEEK: Duration = Duration::from_secs(7 * 86_400);
 
 /// A subscription begins another week.
-#[derive(serde::Serialize, serde::Deserialize, schemars::JsonSchema, contracts::Event)]
+#[derive(serde::Serialize, serde::Deserialize, schemars::JsonSchema, sagamesh_contracts::Event)]
 #[event(domain = "billing", key = subscription_id)]
 struct RenewalDue {
     /// The subscription.
@@ -21,7 +21,7 @@ async fn renew(tx: &mut Tx, renewal: RenewalDue) -> Result<Handled, Failure> {
 }
 
 /// A business day has ended.
-#[derive(serde::Serialize, serde::Deserialize, schemars::JsonSchema, contracts::Event)]
+#[derive(serde::Serialize, serde::Deserialize, schemars::JsonSchema, sagamesh_contracts::Event)]
 #[event(domain = "billing", key = at, entry, end)]
 struct DayClosed {
     /// When it ended, in UTC.
@@ -33,12 +33,12 @@ fn billing(service: Service) -> Service {
     service
         .subscribe(Renew)
         .cron("close-day", "0 18 * * MON-FRI", "Europe/Berlin", |due| DayClosed { at: due.to_string() })
-        .flow(contracts::Flow::new::<DayClosed>("day").ends_with::<DayClosed>())
+        .flow(sagamesh_contracts::Flow::new::<DayClosed>("day").ends_with::<DayClosed>())
 }
 
 #[tokio::test]
 async fn four_weeks_have_four_renewals_and_twenty_business_days() -> anyhow::Result<()> {
-    let (_database, bed) = mesh::testing::TestBed::start(service()).await?;
+    let (_database, bed) = sagamesh::testing::TestBed::start(service()).await?;
     bed.set_time("2027-01-04T09:00:00.000Z".parse()?);
     bed.deliver(&RenewalDue { subscription_id: uuid::Uuid::from_u128(1) }).await?;
     bed.advance(WEEK * 4).await?;

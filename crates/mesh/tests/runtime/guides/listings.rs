@@ -1,11 +1,11 @@
 //! The code of `docs/guides/teams.md`: a service lists its orders for a subscriber that has missed their events.
 
-use mesh::prelude::*;
-use mesh::testing::TestBed;
+use sagamesh::prelude::*;
+use sagamesh::testing::TestBed;
 use uuid::Uuid;
 
 /// A page of orders is listed.
-#[derive(serde::Serialize, serde::Deserialize, schemars::JsonSchema, contracts::Event)]
+#[derive(serde::Serialize, serde::Deserialize, schemars::JsonSchema, sagamesh_contracts::Event)]
 #[event(domain = "shop", key = id, entry, end)]
 struct PageListed {
     /// The page.
@@ -13,7 +13,7 @@ struct PageListed {
 }
 
 /// The current state of an order.
-#[derive(serde::Serialize, serde::Deserialize, schemars::JsonSchema, contracts::Event)]
+#[derive(serde::Serialize, serde::Deserialize, schemars::JsonSchema, sagamesh_contracts::Event)]
 #[event(domain = "shop", key = id, after_end)]
 struct Listed {
     /// The order.

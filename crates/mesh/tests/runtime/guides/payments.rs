@@ -2,17 +2,17 @@
 
 use std::time::Duration;
 
-use mesh::prelude::*;
-use mesh::testing::TestBed;
+use sagamesh::prelude::*;
+use sagamesh::testing::TestBed;
+use sagamesh_testkit::TestDatabase;
 use serde_json::json;
-use testkit::TestDatabase;
 use uuid::Uuid;
 
 const TABLE: &str =
     "create table payment (trip_id uuid primary key, tenant text, charge_id text, is_paid boolean default false)";
 
 /// A traveller wants to pay for a trip.
-#[derive(serde::Serialize, serde::Deserialize, schemars::JsonSchema, contracts::Event)]
+#[derive(serde::Serialize, serde::Deserialize, schemars::JsonSchema, sagamesh_contracts::Event)]
 #[event(domain = "cashier", key = trip_id)]
 struct PaymentRequested {
     /// The trip.
@@ -22,7 +22,7 @@ struct PaymentRequested {
 }
 
 /// The provider has refused the card.
-#[derive(serde::Serialize, serde::Deserialize, schemars::JsonSchema, contracts::Event)]
+#[derive(serde::Serialize, serde::Deserialize, schemars::JsonSchema, sagamesh_contracts::Event)]
 #[event(domain = "cashier", key = trip_id)]
 struct CardDeclined {
     /// The trip.
@@ -30,7 +30,7 @@ struct CardDeclined {
 }
 
 /// The provider has not answered, and may have charged the card.
-#[derive(serde::Serialize, serde::Deserialize, schemars::JsonSchema, contracts::Event)]
+#[derive(serde::Serialize, serde::Deserialize, schemars::JsonSchema, sagamesh_contracts::Event)]
 #[event(domain = "cashier", key = trip_id)]
 struct ChargeAbandoned {
     /// The trip.
@@ -38,7 +38,7 @@ struct ChargeAbandoned {
 }
 
 /// A charge has to be voided, if the provider has it.
-#[derive(serde::Serialize, serde::Deserialize, schemars::JsonSchema, contracts::Event)]
+#[derive(serde::Serialize, serde::Deserialize, schemars::JsonSchema, sagamesh_contracts::Event)]
 #[event(domain = "cashier", key = trip_id)]
 struct VoidRequested {
     /// The trip.
@@ -48,7 +48,7 @@ struct VoidRequested {
 }
 
 /// The money has arrived.
-#[derive(serde::Serialize, serde::Deserialize, schemars::JsonSchema, contracts::Event)]
+#[derive(serde::Serialize, serde::Deserialize, schemars::JsonSchema, sagamesh_contracts::Event)]
 #[event(domain = "cashier", key = trip_id)]
 struct PaymentReceived {
     /// The trip.
@@ -56,7 +56,7 @@ struct PaymentReceived {
 }
 
 /// The time for paying is over.
-#[derive(serde::Serialize, serde::Deserialize, schemars::JsonSchema, contracts::Event)]
+#[derive(serde::Serialize, serde::Deserialize, schemars::JsonSchema, sagamesh_contracts::Event)]
 #[event(domain = "cashier", key = trip_id)]
 struct PaymentDue {
     /// The trip.
@@ -64,7 +64,7 @@ struct PaymentDue {
 }
 
 /// The money has not arrived in time.
-#[derive(serde::Serialize, serde::Deserialize, schemars::JsonSchema, contracts::Event)]
+#[derive(serde::Serialize, serde::Deserialize, schemars::JsonSchema, sagamesh_contracts::Event)]
 #[event(domain = "cashier", key = trip_id)]
 struct PaymentMissed {
     /// The trip.

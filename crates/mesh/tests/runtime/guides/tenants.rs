@@ -1,12 +1,12 @@
 //! A tenant in the context, used for row-level security. `docs/guides/requests.md` links to it.
 
-use mesh::prelude::*;
+use sagamesh::prelude::*;
 use uuid::Uuid;
 
 const TENANT: ContextKey<String> = ContextKey::new("tenant");
 
 /// A report was asked for.
-#[derive(serde::Serialize, serde::Deserialize, schemars::JsonSchema, contracts::Event)]
+#[derive(serde::Serialize, serde::Deserialize, schemars::JsonSchema, sagamesh_contracts::Event)]
 #[event(domain = "reports", key = report_id)]
 struct ReportRequested {
     /// The report.
@@ -58,7 +58,7 @@ create policy own_tenant on report using (tenant = current_setting('app.tenant')
 #[tokio::test]
 async fn a_tenant_waits_for_its_report() -> anyhow::Result<()> {
     let service = reports(Service::new("reports", "test", sqlx::migrate::Migrator::DEFAULT));
-    let (_database, mut bed) = mesh::testing::TestBed::start(service).await?;
+    let (_database, mut bed) = sagamesh::testing::TestBed::start(service).await?;
     sqlx::raw_sql(TABLES).execute(bed.pool()).await?;
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await?;
     let url = format!("http://{}/reports", listener.local_addr()?);

@@ -1,8 +1,8 @@
 //! A service verifies its declared buckets and refuses drift.
 
-use mesh::testing::RunningKv;
+use sagamesh::testing::RunningKv;
+use sagamesh_testkit::NatsOptions;
 use serde_json::{Value, json};
-use testkit::NatsOptions;
 use uuid::Uuid;
 
 use crate::fixtures::kv::probe::{always, service};

@@ -1,7 +1,7 @@
 //! Each event has one effect, however often and to whichever replica it is delivered.
 
+use sagamesh_testkit::wait;
 use serde_json::json;
-use testkit::wait;
 use tokio::sync::watch;
 use uuid::Uuid;
 

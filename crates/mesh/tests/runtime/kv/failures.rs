@@ -1,7 +1,7 @@
 //! A failed delivery is dead-lettered with its full message and history, and later events of its key are parked behind it.
 
 use base64::prelude::{BASE64_STANDARD, Engine};
-use mesh::testing::message;
+use sagamesh::testing::message;
 use serde_json::{Value, json};
 use uuid::Uuid;
 

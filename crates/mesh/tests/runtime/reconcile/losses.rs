@@ -23,7 +23,7 @@ async fn a_recreated_stream_gets_all_unexpired_events() {
         .execute(world.pool())
         .await
         .unwrap();
-    world.jetstream().await.delete_stream(mesh::STREAM).await.unwrap();
+    world.jetstream().await.delete_stream(sagamesh::STREAM).await.unwrap();
     declare_stream(&world.nats, &aging, &durable()).await;
 
     let young: HashSet<Uuid> = before[20..].iter().map(Stored::id).collect();

@@ -1,7 +1,7 @@
 //! Tests the endpoint that requests a comparison.
 
+use sagamesh_testkit::wait;
 use serde_json::json;
-use testkit::wait;
 
 use crate::fixtures::reconcile::{ask, compare};
 use crate::probe::service;

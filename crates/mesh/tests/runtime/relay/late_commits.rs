@@ -1,8 +1,8 @@
 //! `seq` is assigned before the commit. A row that commits late is still published, and an uncommitted one blocks nothing.
 
 use async_nats::jetstream;
+use sagamesh_testkit::wait;
 use sqlx::AssertSqlSafe;
-use testkit::wait;
 use uuid::Uuid;
 
 use crate::fixtures::order::{assert_ordered, ids_once};
@@ -11,7 +11,7 @@ use crate::probe::{opened, service};
 use crate::world::{PATIENCE, Stored, World};
 
 async fn until_stored(jetstream: &jetstream::Context, messages: u64) {
-    let stream = jetstream.get_stream_no_info(mesh::STREAM).await.unwrap();
+    let stream = jetstream.get_stream_no_info(sagamesh::STREAM).await.unwrap();
     wait::until("messages on the stream", PATIENCE, || async {
         let stored = stream.get_info().await.unwrap().state.messages;
         if stored == messages { Ok(()) } else { Err(format!("{stored} instead of {messages}")) }

@@ -1,7 +1,7 @@
 //! A relay takes over the groups of one that has stopped or crashed.
 
-use mesh::testing::Running;
-use testkit::wait;
+use sagamesh::testing::Running;
+use sagamesh_testkit::wait;
 use uuid::Uuid;
 
 use crate::crash::Replica;

@@ -1,9 +1,9 @@
 //! Captures and replays of saga state, in a service without a `Replay`.
 
-use mesh::clock::{Clock, System};
-use mesh::prelude::*;
-use mesh::testing::TestBed;
-use replay::{Flow, Pseudonyms, StoredEvent};
+use ::capture::{Flow, Pseudonyms, StoredEvent};
+use sagamesh::clock::{Clock, System};
+use sagamesh::prelude::*;
+use sagamesh::testing::TestBed;
 use serde_json::{Value, json};
 use uuid::Uuid;
 

@@ -5,10 +5,10 @@ use axum::body::Bytes;
 use axum::extract::{DefaultBodyLimit, Path, State};
 use axum::http::StatusCode;
 use axum::routing::put;
-use contracts::{Currency, Event, Money};
-use mesh::Mesh;
-use mesh::prelude::*;
-use mesh::testing::{SagaTest, TestBed};
+use sagamesh::Mesh;
+use sagamesh::prelude::*;
+use sagamesh::testing::{SagaTest, TestBed};
+use sagamesh_contracts::{Currency, Event, Money};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -154,7 +154,7 @@ struct BagWeighedV1 {
     kilos: u16,
 }
 
-impl contracts::Older for BagWeighedV1 {
+impl sagamesh_contracts::Older for BagWeighedV1 {
     type Newer = BagWeighed;
     const MAJOR: u16 = 1;
     const REVISION: u16 = 1;

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use mesh::testing::{SagaTest, TestBed};
-use mesh::{AnyEvent, Saga, Verdict};
+use sagamesh::testing::{SagaTest, TestBed};
+use sagamesh::{AnyEvent, Saga, Verdict};
 use uuid::Uuid;
 
 use crate::fixtures::sagas::events::*;

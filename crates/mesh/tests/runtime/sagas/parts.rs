@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 
 use Input::{Cancel, Compensate, Done, Refused, Start};
-use mesh::prelude::*;
-use mesh::testing::TestBed;
-use mesh::{DeadReason, Verdict};
 use proptest::prelude::*;
+use sagamesh::prelude::*;
+use sagamesh::testing::TestBed;
+use sagamesh::{DeadReason, Verdict};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use uuid::Uuid;

@@ -1,10 +1,10 @@
 //! The life of a stored state: upgrades, limits and its end.
 
-use mesh::prelude::*;
-use mesh::testing::{Running, SagaTest, TestBed};
-use mesh::{DeadReason, Verdict};
+use sagamesh::prelude::*;
+use sagamesh::testing::{Running, SagaTest, TestBed};
+use sagamesh::{DeadReason, Verdict};
+use sagamesh_testkit::wait;
 use serde_json::{Value, json};
-use testkit::wait;
 use uuid::Uuid;
 
 use crate::fixtures::sagas::events::*;
@@ -116,7 +116,7 @@ async fn all_spellings_of_a_uuid_have_one_state_even_if_their_first_steps_race()
 #[test]
 fn a_test_without_a_database_names_what_it_cannot_run() {
     let (mut test, trip_id) = (SagaTest::<Lines>::new(), Uuid::max());
-    let mut error = |event: &dyn mesh::AnyEvent| test.deliver(event).unwrap_err().to_string();
+    let mut error = |event: &dyn sagamesh::AnyEvent| test.deliver(event).unwrap_err().to_string();
     assert!(error(&added(1, "a", "x")).contains("takes a `Tx`"));
     assert!(error(&HotelBooked { trip_id }).contains("published probe.trip_confirmed: add it"));
     assert!(error(&FlightBooked { trip_id }).contains("has no step for"));

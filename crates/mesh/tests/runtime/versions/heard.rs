@@ -1,8 +1,8 @@
 //! A dual-published event has one effect and causes the same events, whichever version reaches whichever build first.
 
 use envelope::ids;
-use mesh::testing::TestBed;
-use mesh::{Retry, RetryCause, Verdict};
+use sagamesh::testing::TestBed;
+use sagamesh::{Retry, RetryCause, Verdict};
 use uuid::Uuid;
 
 use super::{AnswerClosed, CloseOpened, alone, before, both_versions, deliver_one, effects, occurrence, today};

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use mesh::testing::Running;
+use sagamesh::testing::Running;
 use serde_json::json;
 
 use super::{AnswerClosed, AnswerClosedBefore, REJECTED_MINUTES, both_versions, effects, next};

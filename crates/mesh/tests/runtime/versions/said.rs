@@ -1,8 +1,8 @@
 //! All major versions of an occurrence are published in one transaction, with ids derived from the occurrence.
 
 use envelope::ids;
-use mesh::Verdict;
-use mesh::testing::{TestBed, message};
+use sagamesh::Verdict;
+use sagamesh::testing::{TestBed, message};
 use uuid::Uuid;
 
 use super::{CloseOpened, Closed, deliver_one};

@@ -1,7 +1,7 @@
 //! A subscriber without an upcast handles a dual-published event once, and keeps an event that has only the older version.
 
 use envelope::Event;
-use mesh::{Failure, Handled, Kv, Received, Service, Subscriber, Tx};
+use sagamesh::{Failure, Handled, Kv, Received, Service, Subscriber, Tx};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use tokio::sync::mpsc;

@@ -4,11 +4,11 @@
 
 use std::time::Duration;
 
-use mesh::prelude::*;
-use mesh::testing::Running;
+use sagamesh::prelude::*;
+use sagamesh::testing::Running;
+use sagamesh_testkit::wait;
 use serde_json::json;
 use sqlx::{Postgres, Transaction};
-use testkit::wait;
 use tokio::time::Instant;
 use uuid::Uuid;
 
@@ -171,7 +171,7 @@ async fn a_tenant_with_a_backlog_on_many_keys_holds_up_no_other() {
     config.process.concurrency = 2;
     let running = Running::start(service().subscribe(Fair), config).await.unwrap();
     // The calm event has entered the window while every worker is blocked.
-    let stream = world.jetstream().await.get_stream(mesh::STREAM).await.unwrap();
+    let stream = world.jetstream().await.get_stream(sagamesh::STREAM).await.unwrap();
     wait::until("every event to be delivered", PATIENCE, || async {
         let delivered = stream.consumer_info(SERVICE).await.unwrap().delivered.stream_sequence;
         if delivered == 201 { Ok(()) } else { Err(delivered) }

@@ -3,10 +3,10 @@
 
 use async_nats::jetstream;
 use futures_util::future::join_all;
-use mesh::config::Config;
-use mesh::testing::Running;
+use sagamesh::config::Config;
+use sagamesh::testing::Running;
+use sagamesh_testkit::{NatsCluster, NatsOptions, TestDatabase, wait};
 use serde_json::{Value, json};
-use testkit::{NatsCluster, NatsOptions, TestDatabase, wait};
 
 use super::numbered::{KEYS, Record, committed_up_to, publish};
 use super::replicas::{ordered, until_shared_by};
@@ -32,7 +32,7 @@ impl Servers {
 
     /// Creates the stream, and a durable consumer for each service and its start.
     async fn declare(&self, starts: &[(&str, Value)]) {
-        let declared = testkit::scratch::dir("declared").unwrap();
+        let declared = sagamesh_testkit::scratch::dir("declared").unwrap();
         std::fs::write(declared.path().join("stream.json"), stream().to_string()).unwrap();
         std::fs::create_dir(declared.path().join("consumers")).unwrap();
         for (name, start) in starts {
@@ -46,7 +46,7 @@ impl Servers {
 
     /// A start at the first millisecond after the last stored event.
     async fn start_time(&self) -> Value {
-        let stream = self.jetstream.get_stream(mesh::STREAM).await.unwrap();
+        let stream = self.jetstream.get_stream(sagamesh::STREAM).await.unwrap();
         let after = stream.cached_info().state.last_timestamp + time::Duration::MILLISECOND;
         json!({ "deliver_policy": "by_start_time", "opt_start_time": envelope::Timestamp::from_offset(after) })
     }
@@ -105,8 +105,8 @@ async fn every_deliver_policy_keeps_order_when_the_only_replica_crashes() {
     publish(&servers.jetstream, KEYS, 2).await;
 
     let replace = async |name: &'static str| {
-        let migrate = |url: String| async move { mesh::testing::migrate(&service_named(name), &url).await };
-        let database = testkit::database(name, migrate).await.unwrap();
+        let migrate = |url: String| async move { sagamesh::testing::migrate(&service_named(name), &url).await };
+        let database = sagamesh_testkit::database(name, migrate).await.unwrap();
         let old = Replica::start(service_named(name).subscribe(Record::Failing), servers.config(&database, 0)).await;
         until_each_key_has_failed(&database).await;
         old.crash();

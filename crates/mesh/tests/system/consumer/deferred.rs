@@ -3,7 +3,7 @@
 mod values;
 
 use futures_util::future::BoxFuture;
-use mesh::{Failure, Handled, Policy, Received, Subscriber, Tx};
+use sagamesh::{Failure, Handled, Policy, Received, Subscriber, Tx};
 
 use super::shared::{EVENTS, run};
 use crate::probe::{Answered, Opened, opened, service};

@@ -7,10 +7,10 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use futures_util::future::join_all;
-use mesh::testing::{self, TestBed};
+use sagamesh::testing::{self, TestBed};
+use sagamesh_testkit::TestDatabase;
 use sqlx::AssertSqlSafe;
 use sqlx::postgres::PgPoolOptions;
-use testkit::TestDatabase;
 use tokio::net::TcpListener;
 use uuid::Uuid;
 

@@ -3,9 +3,9 @@
 use std::os::unix::process::ExitStatusExt;
 use std::process::ExitStatus;
 
-use mesh::config::RelayMode;
-use mesh::testing::Running;
-use testkit::{ChildProcess, Program, wait};
+use sagamesh::config::RelayMode;
+use sagamesh::testing::Running;
+use sagamesh_testkit::{ChildProcess, Program, wait};
 use uuid::Uuid;
 
 use crate::expiry::expire_ack_wait;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use testkit::{Postgres, PostgresOptions, wait};
+use sagamesh_testkit::{Postgres, PostgresOptions, wait};
 use uuid::Uuid;
 
 use crate::crash::Replica;

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::Duration;
 
-use mesh::{Failure, Handled, Policy, Received, Subscriber, Tx};
-use testkit::wait;
+use sagamesh::{Failure, Handled, Policy, Received, Subscriber, Tx};
+use sagamesh_testkit::wait;
 use uuid::Uuid;
 
 use crate::probe::{Opened, service};

@@ -1,6 +1,6 @@
 //! A handler that is not plain gets a transaction of its own, and the plain ones beside it go on sharing theirs.
 
-use mesh::prelude::*;
+use sagamesh::prelude::*;
 use serde_json::json;
 
 use super::shared::{EVENTS, run};

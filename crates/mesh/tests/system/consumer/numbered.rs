@@ -6,10 +6,10 @@ use std::time::Duration;
 use async_nats::{HeaderMap, jetstream};
 use envelope::headers::CE_SEQUENCE;
 use futures_util::future::join_all;
-use mesh::testing::message;
-use mesh::{Backoff, Failure, Handled, Policy, Received, Subscriber, Tx};
+use sagamesh::testing::message;
+use sagamesh::{Backoff, Failure, Handled, Policy, Received, Subscriber, Tx};
+use sagamesh_testkit::wait;
 use sqlx::PgPool;
-use testkit::wait;
 use uuid::Uuid;
 
 use crate::probe::Opened;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use testkit::wait;
+use sagamesh_testkit::wait;
 use uuid::Uuid;
 
 use crate::probe::{Act, AnswerOpened, opened, service};

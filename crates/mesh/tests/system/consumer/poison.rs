@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use mesh::testing::{Running, message};
+use sagamesh::testing::{Running, message};
 use tokio::time::Instant;
 use uuid::Uuid;
 

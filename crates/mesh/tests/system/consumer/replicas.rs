@@ -4,11 +4,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures_util::StreamExt;
-use mesh::config::{Config, RelayMode};
-use mesh::prelude::*;
-use mesh::testing::Running;
+use sagamesh::config::{Config, RelayMode};
+use sagamesh::prelude::*;
+use sagamesh::testing::Running;
+use sagamesh_testkit::{NatsOptions, NatsUser, wait};
 use serde_json::{Value, json};
-use testkit::{NatsOptions, NatsUser, wait};
 use uuid::Uuid;
 
 use super::faults::{assert_one_effect_each, until_entered};
@@ -28,7 +28,7 @@ pub(super) fn ordered() -> Value {
 
 /// Adds the setting to the existing consumer.
 async fn turn_on(world: &World) {
-    let stream = world.jetstream().await.get_stream(mesh::STREAM).await.unwrap();
+    let stream = world.jetstream().await.get_stream(sagamesh::STREAM).await.unwrap();
     let mut config = stream.consumer_info(SERVICE).await.unwrap().config;
     config.metadata.insert("mesh.order".to_owned(), "across_replicas".to_owned());
     stream.update_consumer(config).await.unwrap();

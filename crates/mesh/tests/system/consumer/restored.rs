@@ -6,10 +6,10 @@ use async_nats::jetstream;
 use async_nats::jetstream::consumer::PullConsumer;
 use envelope::Event;
 use futures_util::StreamExt;
-use mesh::testing::{Running, message};
+use sagamesh::testing::{Running, message};
+use sagamesh_testkit::{Direction, Nats, NatsOptions, Proxy, StoreCopy, wait};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
-use testkit::{Direction, Nats, NatsOptions, Proxy, StoreCopy, wait};
 use uuid::Uuid;
 
 use super::faults::until_entered;
@@ -59,7 +59,7 @@ async fn congest(running: &Running, proxy: &Proxy) {
 
 /// Simulates another replica that receives the next event and crashes without acknowledging it.
 async fn receive_and_die(world: &World) {
-    let stream = world.jetstream().await.get_stream_no_info(mesh::STREAM).await.unwrap();
+    let stream = world.jetstream().await.get_stream_no_info(sagamesh::STREAM).await.unwrap();
     let durable: PullConsumer = stream.get_consumer(SERVICE).await.unwrap();
     let mut batch = durable.batch().max_messages(1).expires(PATIENCE).messages().await.unwrap();
     assert_eq!(batch.next().await.unwrap().unwrap().info().unwrap().stream_sequence, 1);
@@ -151,7 +151,7 @@ async fn a_pull_is_rebuilt_when_its_ack_server_has_lost_the_consumer() {
     world.until_count("select count(*) from effect", 2).await;
     astray.refuse().await;
     proxy.heal().await.unwrap();
-    jetstream::new(apart.admin().await.unwrap()).delete_stream(mesh::STREAM).await.unwrap();
+    jetstream::new(apart.admin().await.unwrap()).delete_stream(sagamesh::STREAM).await.unwrap();
 
     until_accepted(&proxy, 3).await;
     world.until_acknowledged(4).await;

@@ -3,8 +3,8 @@
 use std::ops::Range;
 
 use async_nats::jetstream::stream::Stream;
+use sagamesh_testkit::wait;
 use serde_json::json;
-use testkit::wait;
 
 use super::numbered::{KEYS, Record, committed_up_to, publish};
 use super::replicas::{ordered, until_shared_by};
@@ -32,7 +32,7 @@ async fn a_rewind_during_a_takeover_keeps_the_order_of_each_key() {
     durable["max_ack_pending"] = json!(WINDOW);
     let world = World::declared(&stream(), &durable).await;
     let jetstream = world.jetstream().await;
-    let stream = jetstream.get_stream(mesh::STREAM).await.unwrap();
+    let stream = jetstream.get_stream(sagamesh::STREAM).await.unwrap();
     let first = Replica::start(service().subscribe(Record::Working), world.config()).await;
     publish(&jetstream, HISTORY, 1).await;
     world.until_acknowledged(HISTORY.len() as u64).await;

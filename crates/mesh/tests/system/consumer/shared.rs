@@ -5,9 +5,9 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use envelope::ids;
-use mesh::testing::Running;
-use mesh::{BatchSubscriber, Failure, Handled, Policy, Received, Service, Tx};
-use testkit::wait;
+use sagamesh::testing::Running;
+use sagamesh::{BatchSubscriber, Failure, Handled, Policy, Received, Service, Tx};
+use sagamesh_testkit::wait;
 use uuid::Uuid;
 
 use crate::probe::{Act, AnswerOpened, Answered, LOCK, Opened, service};

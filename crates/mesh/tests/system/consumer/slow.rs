@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use async_nats::jetstream::consumer::PullConsumer;
 use futures_util::future::BoxFuture;
-use mesh::Verdict;
-use mesh::testing::{HandlerTimeout, Running, TestBed};
+use sagamesh::Verdict;
+use sagamesh::testing::{HandlerTimeout, Running, TestBed};
+use sagamesh_testkit::wait;
 use sqlx::postgres::PgPoolOptions;
-use testkit::wait;
 use uuid::Uuid;
 
 use crate::fixtures::readiness::until_trouble;
@@ -37,7 +37,7 @@ async fn messages_waiting_for_slow_handlers_are_not_redelivered() {
     .await
     .unwrap();
 
-    let stream = world.jetstream().await.get_stream_no_info(mesh::STREAM).await.unwrap();
+    let stream = world.jetstream().await.get_stream_no_info(sagamesh::STREAM).await.unwrap();
     let consumer: PullConsumer = stream.get_consumer(SERVICE).await.unwrap();
     let delivered = consumer.cached_info().delivered;
     assert_eq!(delivered.consumer_sequence, delivered.stream_sequence, "deliveries, and messages that were delivered");
@@ -105,7 +105,7 @@ async fn replicas_share_a_backlog_that_fits_in_one_pull_request() {
 
 /// Waits until the server has at least this many pull requests waiting.
 async fn until_asked(world: &World, requests: usize) {
-    let stream = world.jetstream().await.get_stream_no_info(mesh::STREAM).await.unwrap();
+    let stream = world.jetstream().await.get_stream_no_info(sagamesh::STREAM).await.unwrap();
     wait::until("requests for messages", PATIENCE, || async {
         let durable: PullConsumer = stream.get_consumer(SERVICE).await.unwrap();
         let waiting = durable.cached_info().num_waiting;

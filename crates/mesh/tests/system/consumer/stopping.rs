@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use mesh::{Failure, Handled, Received, Subscriber, Tx};
+use sagamesh::{Failure, Handled, Received, Subscriber, Tx};
+use sagamesh_testkit::wait::elapse;
+use sagamesh_testkit::{Postgres, PostgresOptions, wait};
 use serde_json::json;
-use testkit::wait::elapse;
-use testkit::{Postgres, PostgresOptions, wait};
 use tokio::sync::watch;
 use tokio::time::Instant;
 use uuid::Uuid;
@@ -209,7 +209,7 @@ async fn a_stop_in_steady_traffic_sends_the_acknowledgements_that_wait() {
         until_entered(&subscriber, n as usize).await;
     }
     running.stop().await.unwrap();
-    let stream = world.jetstream().await.get_stream_no_info(mesh::STREAM).await.unwrap();
+    let stream = world.jetstream().await.get_stream_no_info(sagamesh::STREAM).await.unwrap();
     wait::until("the last acknowledgements", PATIENCE, || async {
         let open = stream.consumer_info(SERVICE).await.unwrap().num_ack_pending;
         if open == 0 { Ok(()) } else { Err(format!("{open} are missing")) }

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use sagamesh_testkit::wait::elapse;
 use serde_json::json;
-use testkit::wait::elapse;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use uuid::Uuid;

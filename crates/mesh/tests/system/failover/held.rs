@@ -5,12 +5,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use envelope::Event;
-use mesh::clock::{Clock, System};
-use mesh::testing::{Running, message};
-use mesh::{Failure, Handled, Received, Subscriber, Tx};
+use sagamesh::clock::{Clock, System};
+use sagamesh::testing::{Running, message};
+use sagamesh::{Failure, Handled, Received, Subscriber, Tx};
+use sagamesh_testkit::{Postgres, PostgresOptions};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use testkit::{Postgres, PostgresOptions};
 use uuid::Uuid;
 
 use crate::fixtures::operator::Operator;

@@ -14,10 +14,10 @@ use std::process::Command;
 use async_nats::jetstream::Message;
 use async_nats::jetstream::consumer::PullConsumer;
 use futures_util::TryStreamExt;
-use mesh::Service;
-use mesh::config::Config;
-use mesh::testing::{Running, TestBed};
-use testkit::{Postgres, PostgresOptions, PostgresReplica, wait};
+use sagamesh::Service;
+use sagamesh::config::Config;
+use sagamesh::testing::{Running, TestBed};
+use sagamesh_testkit::{Postgres, PostgresOptions, PostgresReplica, wait};
 use uuid::Uuid;
 
 use super::until_status;
@@ -91,7 +91,7 @@ impl Bed {
 }
 
 async fn consumer(world: &World) -> PullConsumer {
-    world.jetstream().await.get_consumer_from_stream(SERVICE, mesh::STREAM).await.unwrap()
+    world.jetstream().await.get_consumer_from_stream(SERVICE, sagamesh::STREAM).await.unwrap()
 }
 
 /// Takes the next messages from the service's consumer, and leaves them unacknowledged.

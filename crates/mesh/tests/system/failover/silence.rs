@@ -1,8 +1,8 @@
 //! A service never waits indefinitely for a database that is unresponsive or read-only.
 
-use mesh::clock::{Clock, System};
-use mesh::testing::Running;
-use testkit::{Direction, Postgres, PostgresOptions, Proxy, wait};
+use sagamesh::clock::{Clock, System};
+use sagamesh::testing::Running;
+use sagamesh_testkit::{Direction, Postgres, PostgresOptions, Proxy, wait};
 use uuid::Uuid;
 
 use super::until_status;
@@ -60,9 +60,9 @@ async fn another_replica_takes_the_leases_and_messages_of_a_partitioned_one() {
     Direction::BOTH.into_iter().for_each(|direction| proxy.blackhole(direction));
     for event in opened(2..12) {
         let id = System.draw_id();
-        world.publish(&mesh::testing::message(&event, id).unwrap(), &id.to_string()).await;
+        world.publish(&sagamesh::testing::message(&event, id).unwrap(), &id.to_string()).await;
     }
-    let stream = world.jetstream().await.get_stream_no_info(mesh::STREAM).await.unwrap();
+    let stream = world.jetstream().await.get_stream_no_info(sagamesh::STREAM).await.unwrap();
     wait::until("the messages to be pulled", PATIENCE, || async {
         let pending = stream.consumer_info("probe").await.unwrap().num_pending;
         if pending == 0 { Ok(()) } else { Err(pending) }

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use envelope::Event;
-use mesh::clock::{Clock, System};
-use mesh::config::Config;
-use mesh::http::{NoBody, Operation, Problem, Reply};
-use mesh::testing::{Running, message};
-use mesh::{
+use sagamesh::clock::{Clock, System};
+use sagamesh::config::Config;
+use sagamesh::http::{NoBody, Operation, Problem, Reply};
+use sagamesh::testing::{Running, message};
+use sagamesh::{
     DeferError, Failure, Handled, Progress, Received, Redo, Replay, Service, StoredEvent, Subscriber, Timer, Tx,
 };
 use serde::{Deserialize, Serialize};

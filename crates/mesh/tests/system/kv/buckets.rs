@@ -3,9 +3,9 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use mesh::{Bucket, Failure, Handled, Kv, KvError, Lifetime, Received, Service, Subscriber};
-use testkit::wait;
-use testkit::wait::elapse;
+use sagamesh::{Bucket, Failure, Handled, Kv, KvError, Lifetime, Received, Service, Subscriber};
+use sagamesh_testkit::wait;
+use sagamesh_testkit::wait::elapse;
 use uuid::Uuid;
 
 use crate::fixtures::kv::world::{KvWorld, SECOND, bucket, dead, inbox};

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use mesh::testing::RunningKv;
-use mesh::{Failure, Handled, Kv, KvService, Policy, Received, Service, Subscriber};
+use sagamesh::testing::RunningKv;
+use sagamesh::{Failure, Handled, Kv, KvService, Policy, Received, Service, Subscriber};
 
 use crate::crash::Replica;
 use crate::fixtures::kv::probe::SendNote;

@@ -1,7 +1,7 @@
 //! When a process crashes during a delivery, the attempt is counted and the delivery is repeated under the same id.
 
+use sagamesh_testkit::wait::elapse;
 use serde_json::json;
-use testkit::wait::elapse;
 use uuid::Uuid;
 
 use super::claims::{doom_with_short_claims, run_with_short_claims};

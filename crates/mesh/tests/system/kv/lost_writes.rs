@@ -1,9 +1,9 @@
 //! A handler runs again if the broker loses its bucket writes before its delivery is settled.
 
-use mesh::testing::RunningKv;
-use mesh::{Failure, Handled, Kv, Lifetime, Received, Service, Subscriber};
+use sagamesh::testing::RunningKv;
+use sagamesh::{Failure, Handled, Kv, Lifetime, Received, Service, Subscriber};
+use sagamesh_testkit::StoreCopy;
 use serde_json::{Value, json};
-use testkit::StoreCopy;
 use tokio::sync::watch;
 use uuid::Uuid;
 

@@ -1,7 +1,7 @@
 //! While the broker or a handler's dependency is unavailable, deliveries wait, use no attempts, and repeat no effect.
 
+use sagamesh_testkit::{StoreCopy, wait};
 use serde_json::json;
-use testkit::{StoreCopy, wait};
 use tokio::sync::watch;
 use uuid::Uuid;
 
@@ -79,7 +79,7 @@ async fn settling_a_lost_event_does_not_ack_the_one_that_reuses_its_sequence() {
     subscriber.until(2).await;
 
     first.send_replace(true);
-    let stream = world.jetstream().await.get_stream_no_info(mesh::STREAM).await.unwrap();
+    let stream = world.jetstream().await.get_stream_no_info(sagamesh::STREAM).await.unwrap();
     let open = wait::until("the outcome of the first sequence", PATIENCE, || async {
         let durable = stream.consumer_info(SERVICE).await.unwrap();
         match (durable.num_ack_pending, durable.delivered.consumer_sequence) {

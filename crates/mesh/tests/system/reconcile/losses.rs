@@ -2,8 +2,8 @@
 
 use std::collections::HashSet;
 
+use sagamesh_testkit::StoreCopy;
 use serde_json::json;
-use testkit::StoreCopy;
 use uuid::Uuid;
 
 use crate::fixtures::order::{assert_ordered, ids_once};
@@ -117,7 +117,7 @@ async fn purged_events_are_republished_unless_they_had_expired() {
         .execute(world.pool())
         .await
         .unwrap();
-    world.jetstream().await.get_stream(mesh::STREAM).await.unwrap().purge().await.unwrap();
+    world.jetstream().await.get_stream(sagamesh::STREAM).await.unwrap().purge().await.unwrap();
     // After a restart, the server does not deduplicate them.
     world.nats.restart().await.unwrap();
     let running = world.run(service()).await;

@@ -4,8 +4,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use nkeys::KeyPair;
+use sagamesh_testkit::{Nats, NatsOptions, wait};
 use serde_json::{Value, json};
-use testkit::{Nats, NatsOptions, wait};
 
 use crate::fixtures::order::{assert_ordered, ids_once};
 use crate::fixtures::reconcile::{assert_effects_once, compare, events, ids, until_settled, until_stored};
@@ -114,7 +114,7 @@ fn the_documented_mirror_matches_the_declared_stream() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_promoted_mirror_gets_the_events_that_it_lacks() {
     const ENTRY: &str = "$KV.inbox_notifications.order";
-    let [first, second] = [(); 2].map(|()| testkit::scratch::dir("site").unwrap());
+    let [first, second] = [(); 2].map(|()| sagamesh_testkit::scratch::dir("site").unwrap());
     let (one, two) = sites(first.path(), second.path()).await;
     let (stream, bucket) = (declared(STREAM), declared(BUCKET));
     declare_stream(&one, &stream, &durable()).await;

@@ -1,6 +1,6 @@
 //! One replica holds the reconcile task, and runs the comparison for all.
 
-use testkit::{StoreCopy, wait};
+use sagamesh_testkit::{StoreCopy, wait};
 
 use crate::fixtures::reconcile::{compare, events, ids, until_stored};
 use crate::probe::service;

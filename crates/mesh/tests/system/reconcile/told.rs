@@ -3,8 +3,8 @@
 use std::collections::HashSet;
 
 use async_nats::jetstream::stream;
+use sagamesh_testkit::{StoreCopy, wait};
 use serde_json::{Value, json};
-use testkit::{StoreCopy, wait};
 use uuid::Uuid;
 
 use crate::fixtures::reconcile::{compare, events, until_settled};
@@ -97,7 +97,7 @@ async fn a_recreated_stream_is_reported_as_recreated() {
     world.until_published().await;
     world.until_count("select coalesce(last_sequence, 0) from mesh.reconcile_state", 10).await;
     let before = world.stored().await;
-    world.jetstream().await.delete_stream(mesh::STREAM).await.unwrap();
+    world.jetstream().await.delete_stream(sagamesh::STREAM).await.unwrap();
     declare_stream(&world.nats, &declared(), &durable()).await;
 
     let republished = until_reported(&world, "Republished", 10).await;

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use async_nats::jetstream::stream::Config;
+use sagamesh_testkit::wait;
+use sagamesh_testkit::wait::elapse;
 use serde_json::json;
-use testkit::wait;
-use testkit::wait::elapse;
 use uuid::Uuid;
 
 use crate::fixtures::reconcile::{ask, events};
@@ -22,7 +22,7 @@ async fn a_duplicate_ack_that_names_the_lost_sequence_does_not_count() {
     running.publish(&events(0..5)).await.unwrap();
     world.until_published().await;
     let id = world.stored().await[2].id();
-    let stream = world.jetstream().await.get_stream(mesh::STREAM).await.unwrap();
+    let stream = world.jetstream().await.get_stream(sagamesh::STREAM).await.unwrap();
     stream.delete_message(3).await.unwrap();
     ask(&world, true).await.unwrap();
     world.until_count("select count(*) from mesh.outbox where lost_sequence = 3", 1).await;

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use mesh::testing::Running;
-use testkit::wait::elapse;
-use testkit::{Direction, Proxy, wait};
+use sagamesh::testing::Running;
+use sagamesh_testkit::wait::elapse;
+use sagamesh_testkit::{Direction, Proxy, wait};
 use uuid::Uuid;
 
 use crate::fixtures::order::{assert_ordered, ids_once};

@@ -1,7 +1,7 @@
 //! With as many relays as outbox groups, each relay holds one group and publishes only its rows.
 
 use futures_util::future::join_all;
-use mesh::testing::Running;
+use sagamesh::testing::Running;
 use serde_json::json;
 use uuid::Uuid;
 

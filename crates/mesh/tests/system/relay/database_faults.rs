@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use mesh::testing::Running;
+use sagamesh::testing::Running;
+use sagamesh_testkit::wait::elapse;
+use sagamesh_testkit::{Postgres, PostgresOptions, Proxy, wait};
 use sqlx::Connection;
-use testkit::wait::elapse;
-use testkit::{Postgres, PostgresOptions, Proxy, wait};
 use tokio::time::Instant;
 use uuid::Uuid;
 

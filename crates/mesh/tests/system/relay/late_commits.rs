@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use testkit::wait;
-use testkit::wait::elapse;
+use sagamesh_testkit::wait;
+use sagamesh_testkit::wait::elapse;
 use uuid::Uuid;
 
 use crate::fixtures::rows::insert;

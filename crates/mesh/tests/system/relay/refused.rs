@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
+use sagamesh_testkit::wait::elapse;
 use serde_json::json;
 use sqlx::AssertSqlSafe;
-use testkit::wait::elapse;
 use uuid::Uuid;
 
 use crate::fixtures::operator::Operator;

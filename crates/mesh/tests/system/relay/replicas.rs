@@ -4,11 +4,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use mesh::testing::Running;
+use sagamesh::testing::Running;
+use sagamesh_testkit::wait::elapse;
+use sagamesh_testkit::{Direction, Proxy, wait};
 use serde_json::json;
 use sqlx::PgPool;
-use testkit::wait::elapse;
-use testkit::{Direction, Proxy, wait};
 use tokio::task::JoinHandle;
 
 use crate::fixtures::order::{assert_ordered, ids_once};

@@ -1,7 +1,7 @@
 //! The steps of sagas share transactions across replicas.
 
 use futures_util::future::join_all;
-use mesh::Saga;
+use sagamesh::Saga;
 use uuid::Uuid;
 
 use crate::fixtures::sagas::trip::Trip;

@@ -2,14 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use capture::protocol::{CAPTURE, CaptureReply, CaptureRequest, Part};
+use capture::state::Sections;
+use capture::{Ending, Flow, GapCause, StoredEvent};
 use client::broker::{Broker, RequestError};
 use client::message::event_at;
 use client::{control, services};
 use envelope::{HOPS_MAX, ids};
 use futures_util::future::join_all;
-use replay::protocol::{CAPTURE, CaptureReply, CaptureRequest, Part};
-use replay::state::Sections;
-use replay::{Ending, Flow, GapCause, StoredEvent};
 
 use super::spool::{Searched, SpooledFlow};
 use super::{past, segments};
@@ -200,8 +200,8 @@ async fn fetch_published(broker: &Broker, batch: &mut [SpooledFlow], answers: &[
 
 fn merge_part(found: &mut SpooledFlow, service: &str, subscribers: &[String], part: &Part) {
     let flow = &mut found.flow;
-    flow.turns.extend(replay::turns(flow, service, subscribers, part));
-    let mut sections = Sections::of(replay::silent::placed_state(flow, service, subscribers, part));
+    flow.turns.extend(capture::turns(flow, service, subscribers, part));
+    let mut sections = Sections::of(capture::silent::placed_state(flow, service, subscribers, part));
     let (mut notes, incomplete) = (flow.notes(), sections.incomplete_tables().join(", "));
     notes.failures.extend(sections.failures.drain(..).filter_map(|failure| serde_json::from_value(failure).ok()));
     flow.set_notes(&notes);

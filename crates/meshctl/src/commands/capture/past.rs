@@ -5,9 +5,9 @@
 
 use std::collections::HashSet;
 
-use replay::protocol::Part;
-use replay::state::Sections;
-use replay::{Ending, StoredEvent};
+use capture::protocol::Part;
+use capture::state::Sections;
+use capture::{Ending, StoredEvent};
 use serde_json::json;
 use uuid::Uuid;
 

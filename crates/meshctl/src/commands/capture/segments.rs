@@ -2,8 +2,8 @@
 
 use std::collections::HashSet;
 
-use replay::protocol::{CaptureReply, Part};
-use replay::state::Sections;
+use capture::protocol::{CaptureReply, Part};
+use capture::state::Sections;
 use serde_json::Value;
 
 /// The lists of a captured table.

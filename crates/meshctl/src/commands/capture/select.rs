@@ -5,8 +5,8 @@ use std::fmt;
 use std::num::NonZeroUsize;
 use std::time::Duration;
 
-use ::control::dead::{Details, ShowRequest};
 use async_nats::jetstream::consumer::DeliverPolicy;
+use capture::StoredEvent;
 use cli_base::outcome::Failure;
 use cli_base::output::say;
 use client::broker::{Broker, RequestError};
@@ -15,7 +15,7 @@ use client::declarations::{self, Declarations, store};
 use envelope::{RawMessage, Timestamp, ids};
 use flows::{Kinds, Timeline};
 use project::Project;
-use replay::StoredEvent;
+use protocol::dead::{Details, ShowRequest};
 use uuid::Uuid;
 
 use super::spool::{Searched, Spool, own_subjects};

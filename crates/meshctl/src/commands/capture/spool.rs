@@ -7,14 +7,14 @@ use std::os::unix::fs::FileExt;
 use anyhow::Context;
 use async_nats::HeaderMap;
 use async_nats::jetstream::consumer::DeliverPolicy;
+use capture::protocol::FLOWS_MAX;
+use capture::{Flow, GapCause, StoredEvent};
 use cli_base::output::Progress;
 use client::broker::Broker;
 use client::reader::Scan;
 use envelope::{Timestamp, headers, ids};
 use flows::Kinds;
 use flows::links::Links;
-use replay::protocol::FLOWS_MAX;
-use replay::{Flow, GapCause, StoredEvent};
 use uuid::Uuid;
 
 use super::families::Families;

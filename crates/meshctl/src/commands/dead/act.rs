@@ -1,13 +1,13 @@
 //! `dead redrive` and `dead discard`: preview, confirm, start and poll.
 
-use ::control::dead::PreviewRequest;
-use ::control::operation::Action;
 use clap::Args;
 use cli_base::confirm::confirm;
 use cli_base::outcome::Outcome;
 use cli_base::output::{Format, say};
 use client::broker::Broker;
 use client::operation::{Details, Order};
+use protocol::dead::PreviewRequest;
+use protocol::operation::Action;
 
 use super::preview::{Preview, Previews};
 use super::select::{DeadLetterId, Filter};

@@ -2,13 +2,13 @@
 
 use std::fmt;
 
-use ::control::Reply;
-use ::control::dead::{ListRequest, Page, Summary};
 use clap::Args;
 use cli_base::outcome::{Failure, Outcome};
 use cli_base::output::{Format, table};
 use client::broker::Broker;
 use client::services::{self, Asked, Missing};
+use protocol::Reply;
+use protocol::dead::{ListRequest, Page, Summary};
 use serde::Serialize;
 use serde_json::Value;
 

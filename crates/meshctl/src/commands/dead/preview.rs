@@ -3,8 +3,8 @@
 use std::fmt;
 
 use crate::commands::received::Received;
-use ::control::operation::Action;
-use ::control::{Reply, dead};
+use protocol::operation::Action;
+use protocol::{Reply, dead};
 use serde::Serialize;
 
 /// The preview of one service.

@@ -1,13 +1,13 @@
 //! `dead operations` and `dead operation`: the audit trail of operations.
 
-use ::control::Reply;
-use ::control::operation::{ListRequest, Operations as List, Overview, ShowRequest, StopRequest};
 use clap::Args;
 use cli_base::outcome::Outcome;
 use cli_base::output::Format;
 use client::broker::Broker;
 use client::operation::{Operation as Recorded, Work};
 use client::{control, services};
+use protocol::Reply;
+use protocol::operation::{ListRequest, Operations as List, Overview, ShowRequest, StopRequest};
 use uuid::Uuid;
 
 /// The arguments of `dead operations`.

@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use ::control::Reply;
-use ::control::dead::Filter;
-use ::control::rehearsal::{Rehearsal, RehearseRequest, Rehearsed};
 use cli_base::outcome::Outcome;
 use cli_base::output::{Escaped, Format};
 use client::broker::Broker;
 use client::control;
 use client::services::{Asked, Missing};
+use protocol::Reply;
+use protocol::dead::Filter;
+use protocol::rehearsal::{Rehearsal, RehearseRequest, Rehearsed};
 use serde::Serialize;
 
 use crate::commands::received::Received;

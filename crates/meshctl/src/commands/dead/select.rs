@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::str::FromStr;
 
-use ::control::dead::{self, StateFilter};
-use ::control::endpoint::Endpoint;
 use clap::{Args, ValueEnum};
 use cli_base::outcome::Failure;
 use client::broker::Broker;
 use client::services::{self, Missing};
+use protocol::dead::{self, StateFilter};
+use protocol::endpoint::Endpoint;
 use uuid::Uuid;
 
 use crate::commands::flows::name::FlowName;

@@ -2,13 +2,13 @@
 
 use std::fmt;
 
-use ::control::Reply;
-use ::control::dead::{Details, Payload, ShowRequest};
 use clap::Args;
 use cli_base::outcome::Outcome;
 use cli_base::output::{Escaped, Format};
 use client::broker::{Broker, RequestError};
 use client::control;
+use protocol::Reply;
+use protocol::dead::{Details, Payload, ShowRequest};
 use serde_json::Value;
 
 use super::list::not_found;

@@ -4,12 +4,12 @@ use std::collections::BTreeSet;
 use std::pin::pin;
 use std::time::Duration;
 
+use capture::protocol::CALL_NOT_ALLOWED;
 use cli_base::outcome::Failure;
 use client::broker::Broker;
 use client::dead_letters;
 use project::Project;
 use project::permissions::OPERATOR;
-use replay::protocol::CALL_NOT_ALLOWED;
 
 use crate::commands::dev::mesh::DevMesh;
 

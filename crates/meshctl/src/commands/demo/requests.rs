@@ -1,30 +1,30 @@
-//! The generic demo: sends the requests listed in `mesh.toml` and shows the flow that each one starts.
+//! Sends the requests listed in `mesh.toml` and shows the flow that each one starts.
 
 use std::fmt;
 use std::time::Duration;
 
 use ::flows::{RecordedEvent, display_name};
 use anyhow::Context;
-use cli_base::clock;
 use cli_base::outcome::Failure;
 use cli_base::output::say;
 use client::broker::Broker;
 use client::declarations::{self, Declarations};
 use client::reader::Following;
 use client::target::Target;
+use client::{STREAM, consumers};
 use project::permissions::OPERATOR;
 use project::{DemoRequest, FILE, Project};
+use sagamesh_testkit::wait;
 use sandbox::judge;
 use sandbox::teams::{self, Names, Teams};
 use serde::Serialize;
-use testkit::wait;
 use uuid::Uuid;
 
 use super::events;
 use super::timers::{Timer, Timers};
-use crate::commands::demo_run::{DemoRun, all_handled};
 use crate::commands::dev::mesh::DevMesh;
 use crate::commands::dev::publish::publish;
+use crate::commands::dev::request::send;
 use crate::commands::flows;
 use crate::commands::flows::exact::ExactTimeline;
 
@@ -40,6 +40,13 @@ const QUIET_FOR: Duration = Duration::from_secs(1);
 
 /// The most scheduled events that are made due for one refused request. A recurring event would never run out.
 const TIMERS_MAX: usize = 5;
+
+pub(super) struct DemoRun {
+    pub(super) report: Report,
+    /// Whether every flow ended as it should.
+    pub(super) passed: bool,
+    pub(super) flows: Vec<Uuid>,
+}
 
 /// The flows that the requests started.
 #[derive(Debug, Serialize)]
@@ -64,7 +71,7 @@ struct Sent {
 
 /// Rejects a project without demo requests, or with an event that breaks its contract, before anything is built.
 pub(super) fn check(project: &Project) -> anyhow::Result<()> {
-    if project.demo.is_shop() || !project.demo.requests.is_empty() {
+    if !project.demo.requests.is_empty() {
         return project.demo.requests.iter().try_for_each(|step| events::of_step(project, step, None).map(drop));
     }
     Err(Failure::usage(format!(
@@ -72,7 +79,7 @@ pub(super) fn check(project: &Project) -> anyhow::Result<()> {
     )))
 }
 
-pub(super) async fn send_all(project: &Project, mesh: &DevMesh) -> anyhow::Result<DemoRun<Report>> {
+pub(super) async fn send_all(project: &Project, mesh: &DevMesh) -> anyhow::Result<DemoRun> {
     let broker = Broker::connect(&mesh.target(), OPERATOR).await?;
     let driver = Driver {
         target: mesh.target(),
@@ -119,7 +126,7 @@ pub(super) async fn send_all(project: &Project, mesh: &DevMesh) -> anyhow::Resul
             super::captured(mesh, project, &partial).await?.flows.iter().flat_map(judge::failures).collect();
     }
     let passed = !flows.is_empty() && have_halted && report.failures.is_empty();
-    Ok(DemoRun { report, passed, to_replay: flows.last().copied(), flows })
+    Ok(DemoRun { report, passed, flows })
 }
 
 /// Takes the flows of a running demo from one step to the next.
@@ -178,18 +185,6 @@ impl Driver {
         halt(self, flow_id).await;
         Ok(())
     }
-}
-
-async fn send(request: &DemoRequest, target: &Target) -> anyhow::Result<reqwest::Response> {
-    let method = request.method.as_deref().unwrap_or("POST").to_uppercase().parse().context("no such HTTP method")?;
-    let url = format!("{}/{}", target.http_url(request.service())?, request.path.trim_start_matches('/'));
-    let client = reqwest::Client::builder().no_proxy().timeout(FINISHED_WITHIN).build()?;
-    let mut call = client.request(method, url).header("Idempotency-Key", clock::draw_id().to_string());
-    if let Some(body) = &request.exact_body {
-        call = call.json(body);
-    }
-    // These replace the headers above.
-    Ok(call.headers(request.headers.0.clone()).send().await?)
 }
 
 /// The flow of the next event that a request has published. Those of subscribers belong to earlier requests.
@@ -251,6 +246,13 @@ async fn halt(Driver { broker, declarations, teams, timers, .. }: &Driver, flow_
         Err("an open flow".to_owned())
     });
     halted.await.ok()
+}
+
+/// Succeeds if every service has handled all its events, and else says which has not.
+async fn all_handled(broker: &Broker) -> Result<(), String> {
+    let consumers = consumers::infos(broker, STREAM).await.map_err(|error| format!("{error:#}"))?;
+    let busy = consumers.iter().find(|consumer| consumer.durable_name().is_some() && consumer.backlog() > 0);
+    busy.map_or(Ok(()), |consumer| Err(format!("{} is at work", consumer.name)))
 }
 
 impl Report {

@@ -7,11 +7,11 @@ use cli_base::outcome::{Failure, Outcome};
 use cli_base::output::Format;
 use cli_base::signals::Signals;
 use project::{Project, programs};
+use sagamesh_testkit::{Postgres, PostgresOptions};
 use sandbox::network::Network;
 use sandbox::replica::Plan;
 use sandbox::users::create_database;
 use serde_json::json;
-use testkit::{Postgres, PostgresOptions};
 use tokio::sync::oneshot;
 
 /// Runs until standard input closes, which it also does when the caller crashes.
@@ -20,7 +20,7 @@ pub(super) async fn run(mut project: Project, service: &str) -> anyhow::Result<O
         return Err(Failure::usage(format!("{service} has no database: name another service")));
     }
     project.services.retain(|other| other.name == service);
-    let (mut signals, files) = (Signals::new()?, testkit::scratch::dir("database")?);
+    let (mut signals, files) = (Signals::new()?, sagamesh_testkit::scratch::dir("database")?);
     let serve = async {
         let (_postgres, url) = start(&project, files.path()).await?;
         Format::Json.print_line(&json!({ "url": url }))?;

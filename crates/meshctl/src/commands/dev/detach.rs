@@ -11,7 +11,7 @@ use cli_base::signals::Signals;
 use client::state_dir::StateDir;
 use client::target::DevRecord;
 use rustix::process::{Pid, Signal, kill_process};
-use testkit::{process, wait};
+use sagamesh_testkit::{process, wait};
 use tokio::process::{Child, Command};
 
 use super::Dev;

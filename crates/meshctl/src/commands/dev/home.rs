@@ -6,10 +6,10 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context;
 use cli_base::output::say;
-use testkit::{NatsOptions, PostgresOptions};
+use sagamesh_testkit::{NatsOptions, PostgresOptions};
 
 /// The fallback location when root needs a directory that another account can enter.
-const SYSTEM_CACHE: &str = "/var/cache/event-mesh";
+const SYSTEM_CACHE: &str = "/var/cache/sagamesh";
 
 /// The data and log directories.
 #[derive(Debug)]

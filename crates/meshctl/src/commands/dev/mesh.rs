@@ -3,27 +3,26 @@
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::path::PathBuf;
-use std::sync::Arc;
 
 use anyhow::Context;
 use cli_base::output::say;
 use client::broker::Broker;
 use client::declarations::Submission;
 use client::target::{DevRecord, NatsRecord, ObserverRecord, Target};
+use deploy::Folders;
 use explore::DemoSandbox;
 use futures_util::future::try_join_all;
 use project::permissions::{self, OBSERVER, OPERATOR};
 use project::programs::{self, Launch};
 use project::{Project, accounts};
+use sagamesh_testkit::{Nats, NatsOptions, Postgres};
 use sandbox::network::{Network, Passage};
 use sandbox::ports::Port;
 use sandbox::replica::{FOR_EVER, Plan, Replica, drain, probes};
 use sandbox::users::{create_database, nats_users, postgres_name};
-use streams::Folders;
-use testkit::{ChildProcess, Nats, NatsOptions, Postgres};
 
 use super::home::Home;
-use crate::commands::shop::demo_data;
+use super::seed;
 
 /// The variables of a `dev add`. Its project needs them, for example to find the virtual environment that is active there.
 pub(super) type Shell = Vec<(OsString, OsString)>;
@@ -41,8 +40,8 @@ pub(crate) struct Options {
     pub(crate) declaration: Folders,
     /// Whether to build the services first, where that is possible.
     pub(crate) build: bool,
-    /// Whether to create the shop's demo customers and products.
-    pub(crate) demo_data: bool,
+    /// Whether to send the project's seed requests.
+    pub(crate) seed: bool,
     /// Set for the demo requests of `explore`.
     pub(crate) exploring: Option<DemoSandbox>,
 }
@@ -58,16 +57,6 @@ pub(crate) struct DevMesh {
     operator_creds: PathBuf,
     /// Let the services reach the servers, if they have a network of their own.
     passages: Vec<Passage>,
-}
-
-/// Suspended processes, which resume when this is dropped.
-#[derive(Debug)]
-pub(crate) struct Suspended(Vec<Arc<ChildProcess>>);
-
-impl Drop for Suspended {
-    fn drop(&mut self) {
-        self.0.iter().for_each(|process| process.cont());
-    }
 }
 
 impl DevMesh {
@@ -91,9 +80,7 @@ impl DevMesh {
         }
         mesh.declare(&submission).await?;
         mesh.start_services(launches, None, options).await?;
-        if options.demo_data && project.demo.is_shop() {
-            demo_data::fill_running(mesh.target()).await.context("cannot fill in the demo data")?;
-        }
+        mesh.seed(project, options).await?;
         for load in options.exploring.iter().flat_map(|sandbox| &sandbox.loads) {
             let role = postgres_name(&load.service);
             load.run(&mesh.postgres, &mesh.postgres.url_for(&role, &role)).await?;
@@ -118,12 +105,20 @@ impl DevMesh {
             |replica: &Replica| other.service(replica.service()).is_ok() || whole.service(replica.service()).is_err();
         drain(&Vec::from_iter(self.replicas.iter().filter(|replica| is_replaced(replica)))).await;
         self.replicas.retain(|replica| !is_replaced(replica));
-        self.start_services(launches, Some(shell), options).await
+        self.start_services(launches, Some(shell), options).await?;
+        self.seed(other, options).await
+    }
+
+    async fn seed(&self, project: &Project, options: &Options) -> anyhow::Result<()> {
+        if !options.seed {
+            return Ok(());
+        }
+        seed::send_once(project, &self.target(), self.home.files()).await
     }
 
     pub(super) async fn declare(&self, submission: &Submission) -> anyhow::Result<()> {
         let operator = Broker::connect(&self.target(), OPERATOR).await?;
-        let report = streams::install(&operator, submission).await.context("cannot apply nats/")?;
+        let report = deploy::install(&operator, submission).await.context("cannot apply nats/")?;
         anyhow::ensure!(
             report.applied == Some(true),
             "the existing streams cannot become what nats/ declares:\n{report}"
@@ -222,23 +217,6 @@ impl DevMesh {
     /// A service's programs and sidecars.
     pub(super) fn replicas_of<'a>(&'a self, service: &'a str) -> impl Iterator<Item = &'a Replica> {
         self.replicas.iter().filter(move |replica| replica.service() == service)
-    }
-
-    /// Suspends all processes of a service until the value is dropped. They keep their connections.
-    pub(crate) fn hold(&self, service: &str) -> Suspended {
-        let processes: Vec<_> = self.replicas_of(service).map(Replica::process).collect();
-        processes.iter().for_each(|process| process.stop());
-        Suspended(processes)
-    }
-
-    /// Counts the mails that were sent to customers; there is one file for each event.
-    ///
-    /// # Errors
-    /// When the directory cannot be read.
-    pub(crate) fn mails(&self) -> anyhow::Result<usize> {
-        let files = std::fs::read_dir(self.home.files().join("mails")).context("cannot list the mails")?;
-        let is_mail = |file: &std::fs::DirEntry| file.path().extension().is_some_and(|extension| extension == "eml");
-        Ok(files.flatten().filter(is_mail).count())
     }
 
     /// The directory of the logs.

@@ -10,12 +10,12 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use anyhow::Context;
-use authoring::sync::SyncFiles;
 use cli_base::output::say;
 use client::declarations::Submission;
 use futures_util::future::{join_all, try_join_all};
 use project::{FILE, Project, Service};
 use sandbox::replica::{Replica, drain, probes};
+use scaffold::sync::SyncFiles;
 use tokio::process::Command;
 
 use super::absent;

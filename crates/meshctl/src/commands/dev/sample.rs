@@ -4,15 +4,15 @@ mod fields;
 
 use std::collections::BTreeSet;
 
-use authoring::sync::sample;
 use cli_base::outcome::Failure;
 use cli_base::{clock, names};
-use contracts::catalogue::Reaction;
 use envelope::EventType;
 use envelope::json::Json;
 use project::Project;
 use project::contracts::files::ContractFiles;
 use project::contracts::folder::ContractFolder;
+use sagamesh_contracts::catalogue::Reaction;
+use scaffold::sync::sample;
 use serde_json::Value;
 
 /// One version of an event, with a body that began as its sample.

@@ -14,8 +14,6 @@ pub(crate) struct Table {
     record: DevRecord,
     #[serde(skip)]
     logs: PathBuf,
-    #[serde(skip)]
-    next: &'static str,
     /// The label and the address of each process of the services.
     #[serde(skip)]
     processes: Vec<(String, String)>,
@@ -23,11 +21,6 @@ pub(crate) struct Table {
 
 impl Table {
     pub(super) fn new(record: DevRecord, logs: PathBuf, project: &Project) -> Self {
-        let next = if project.demo.is_shop() {
-            "place an order:    meshctl order --wait\nsee its timeline:  meshctl flows show ORDER_ID"
-        } else {
-            "watch the events:  meshctl flows tail\nlist the flows:    meshctl flows list"
-        };
         let mut processes = Vec::new();
         for (name, records) in &record.services {
             // The record lists the programs, and then a sidecar for each or one relay for all.
@@ -40,7 +33,7 @@ impl Table {
                 processes.push((if index < programs { name } else { &label }.clone(), process.http_url.clone()));
             }
         }
-        Self { record, logs, next, processes }
+        Self { record, logs, processes }
     }
 }
 
@@ -54,7 +47,7 @@ impl fmt::Display for Table {
             writeln!(f, "{name:<width$} {url}")?;
         }
         writeln!(f, "{:<width$} {}", "logs", self.logs.display())?;
-        write!(f, "\n{}", self.next)
+        write!(f, "\nwatch the events:  meshctl flows tail\nlist the flows:    meshctl flows list")
     }
 }
 

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-pub(super) use ::control::status::Report as Status;
 use cli_base::output::seconds;
 use client::broker::RequestError;
 use client::jetstream::{ConsumerInfo, Peer, StreamInfo};
+use deploy::{Action, Plan, Verdict};
+pub(super) use protocol::status::Report as Status;
 use serde_json::Value;
-use streams::{Action, Plan, Verdict};
 
 use super::{Check, Finding};
 use crate::commands::outbox::Outbox;

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ::control::status::StatusReply;
+use protocol::status::StatusReply;
 
 use super::{Check, Finding};
 

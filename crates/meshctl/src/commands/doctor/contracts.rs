@@ -3,7 +3,7 @@
 use cli_base::output::Escaped;
 use client::broker::Broker;
 use client::declarations::{Installed, Override};
-use streams::gate::{Harm, Registry};
+use deploy::gate::{Harm, Registry};
 
 use super::{Check, Finding};
 

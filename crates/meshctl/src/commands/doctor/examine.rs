@@ -3,9 +3,6 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use ::control::endpoint::Endpoint;
-use ::control::outbox::OutboxRequest;
-use ::control::status::StatusReply;
 use async_nats::HeaderMap;
 use cli_base::outcome::Failure;
 use client::broker::{ANSWER_WITHIN, Broker, RequestError};
@@ -16,6 +13,9 @@ use client::target::Target;
 use futures_util::future::join_all;
 use project::nats::{Config, Declaration};
 use project::permissions::OPERATOR;
+use protocol::endpoint::Endpoint;
+use protocol::outbox::OutboxRequest;
+use protocol::status::StatusReply;
 use serde_json::Value;
 
 use super::checks;
@@ -65,7 +65,7 @@ pub(super) async fn all(
     let is_there = outage.is_none();
     found.extend(outage);
     if server.server_name == TRIAL_SERVER && !server.auth_required {
-        let (detail, remedy) = ("the server of a trial has no users", "see docs/install/shop.md for production");
+        let (detail, remedy) = ("the server of a trial has no users", "see docs/install.md for production");
         found.push(Check::skipped(Finding::PermissionsUntried, "permissions", detail).with_remedy(remedy));
     } else if is_token(target) {
         let detail = "every client has the same token, so any service may publish as another, and delete the stream";
@@ -96,7 +96,7 @@ pub(super) async fn all(
 
 /// Checks the stream's space, and the consumers for which it keeps events.
 async fn stored(broker: &Broker, stream: &str, monitor_url: Option<&str>) -> Vec<Check> {
-    let retained = streams::retention::inspect(broker).await;
+    let retained = deploy::retention::inspect(broker).await;
     let kept_for = retained.as_ref().ok().filter(|it| it.is_extended).map_or(&[][..], |it| &it.behind);
     let mut found = vec![space::check(broker, stream, kept_for, async { varz(monitor_url?).await.ok() }).await];
     match &retained {
@@ -130,7 +130,7 @@ async fn copies(broker: &Broker, stream: &str, info: Option<StreamInfo>) -> Opti
 
 /// Compares streams, buckets and consumers with their declarations.
 async fn assets(broker: &Broker, expected: &Expected) -> Vec<Check> {
-    match streams::compare(broker, &expected.submission, &expected.installed, false).await {
+    match deploy::compare(broker, &expected.submission, &expected.installed, false).await {
         Ok(report) => expected.with_remedies(&report.plan, checks::declared(&report.plan)),
         // The stream answered, but another asset is unavailable.
         Err(error) if matches!(error.downcast_ref(), Some(Failure::Unreachable(_))) => {
@@ -192,7 +192,7 @@ async fn sync(monitor_url: Option<&str>) -> Check {
 }
 
 async fn varz(monitor_url: &str) -> reqwest::Result<Value> {
-    let http = reqwest::Client::builder().timeout(mesh::patience::limit(ANSWER_WITHIN)).build()?;
+    let http = reqwest::Client::builder().timeout(sagamesh::patience::limit(ANSWER_WITHIN)).build()?;
     http.get(format!("{}/varz", monitor_url.trim_end_matches('/'))).send().await?.error_for_status()?.json().await
 }
 

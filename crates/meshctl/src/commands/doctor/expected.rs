@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use client::STREAM;
 use client::broker::Broker;
 use client::declarations::{Installed, Record, Submission, store};
+use deploy::{Plan, Stored};
 use project::nats::{Config, Declaration};
-use streams::{Plan, Stored};
 
 use super::{Check, Finding, State};
 
@@ -41,7 +41,8 @@ impl Local {
         let check = judge(self.submission.as_ref().filter(|_| !self.is_chosen && !self.is_one_of_several), &installed)?;
         let submission = match self.submission.filter(|_| self.is_chosen || installed.is_empty()) {
             Some(submission) => submission,
-            None => Submission::installed_or_shop(&installed)?,
+            None if installed.is_empty() => only_the_stream(),
+            None => Submission::installed(&installed)?,
         };
         Ok(Expected { submission, installed, check })
     }
@@ -83,7 +84,7 @@ fn judge(project: Option<&Submission>, installed: &Installed) -> anyhow::Result<
     Ok(Some(Check::warning(finding, NAME, detail, remedy)))
 }
 
-/// A fallback that declares only the stream. Assuming the shop would report its services as down.
+/// A fallback that declares only the stream.
 fn only_the_stream() -> Submission {
     let declaration = Declaration {
         stream: Config::from_iter([("name".to_owned(), STREAM.into())]),

@@ -1,7 +1,7 @@
 //! Reports whether a program's library is older than its sidecar, and so lacks the fixes of that release.
 
-use ::control::status::{LibraryVersion, StatusReply, Versions};
-use authoring::library_version::{REMEDY, concern};
+use protocol::status::{LibraryVersion, StatusReply, Versions};
+use scaffold::library_version::{REMEDY, concern};
 
 use super::{Check, Finding};
 

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use ::control::subscriber::{ListRequest, Omission};
 use cli_base::clock;
 use cli_base::output::Escaped;
 use client::broker::Broker;
 use client::control;
+use protocol::subscriber::{ListRequest, Omission};
 
 use super::{Check, Finding};
 

@@ -1,7 +1,7 @@
 //! Reports whether order per key holds across the replicas of a service.
 
 use client::broker::Broker;
-use nats_rules::{ACROSS_REPLICAS, ORDER};
+use protocol::nats::{ACROSS_REPLICAS, ORDER};
 use serde_json::Value;
 
 use super::{Check, Finding};
@@ -11,13 +11,13 @@ pub(super) async fn check(broker: &Broker, service: &str, replicas: usize) -> Op
     if replicas < 2 {
         return None;
     }
-    let info = broker.consumer_info(mesh::STREAM, service).await.ok()?;
+    let info = broker.consumer_info(sagamesh::STREAM, service).await.ok()?;
     Some(of_consumer(service, replicas, &info.config))
 }
 
 fn of_consumer(service: &str, replicas: usize, config: &Value) -> Check {
     let name = format!("order in {service}");
-    if config.as_object().is_some_and(nats_rules::is_ordered_across_replicas) {
+    if config.as_object().is_some_and(protocol::nats::is_ordered_across_replicas) {
         return Check::ok(name, format!("its consumer divides the keys among {replicas} replicas"));
     }
     if config["priority_policy"] == "pinned_client" {

@@ -22,7 +22,7 @@ pub(super) struct Pong {
 
 /// Pings all services with a reply subject that is not an inbox. Returns `None` if no service runs or the ping fails.
 pub(super) async fn check(broker: &Broker) -> Option<Check> {
-    let subject = format!("{}.{}", nats_rules::REPLY_PROBE, clock::draw_id().simple());
+    let subject = format!("{}.{}", protocol::nats::REPLY_PROBE, clock::draw_id().simple());
     let mut replies = broker.client.subscribe(subject.clone()).await.ok()?;
     broker.client.publish_with_reply(PING, subject, "".into()).await.ok()?;
     // A service answers in order, so once it has answered this ping, its reply to the first has arrived or was denied.
@@ -46,7 +46,7 @@ mod tests {
     use std::time::Duration;
 
     use async_nats::service::ServiceExt;
-    use testkit::{Nats, NatsOptions, NatsUser, wait};
+    use sagamesh_testkit::{Nats, NatsOptions, NatsUser, wait};
 
     use super::*;
     use crate::commands::doctor::State;

@@ -1,7 +1,7 @@
 //! Reports events that wait for a service until they would expire, and those that may have expired unread.
 
-use ::control::status::StatusReply;
-use streams::retention::{Behind, Retained};
+use deploy::retention::{Behind, Retained};
+use protocol::status::StatusReply;
 
 use super::{Check, Finding};
 

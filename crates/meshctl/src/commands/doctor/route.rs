@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use ::control::outbox::ProbeRequest;
 use anyhow::Context;
 use client::broker::Broker;
 use client::control;
 use client::reader::Following;
 use envelope::headers::CE_ID;
 use project::nats::Declaration;
+use protocol::outbox::ProbeRequest;
 use tokio::time::Instant;
 
 use super::{Check, checks};

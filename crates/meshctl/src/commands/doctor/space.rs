@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use anyhow::Context;
 use client::broker::Broker;
-use nats_rules::{Forecast, Usage};
+use deploy::retention::Behind;
+use protocol::nats::{Forecast, Usage};
 use serde_json::{Value, json};
-use streams::retention::Behind;
 
 use super::{Check, Finding, retention};
 

@@ -9,7 +9,7 @@ use client::broker::Broker;
 use client::jetstream::ConsumerInfo;
 use client::replicas::Replicas;
 use client::{STREAM, dead_letters};
-use nats_rules::{DeclaredSubscriber, awaited_since};
+use protocol::nats::{DeclaredSubscriber, awaited_since};
 
 use super::{Check, Finding};
 

@@ -2,8 +2,8 @@
 
 use client::broker::RequestError;
 use client::jetstream::{ConsumerInfo, StreamInfo};
+use deploy::{Action, AssetKind, AssetPlan, Plan};
 use serde_json::json;
-use streams::{Action, AssetKind, AssetPlan, Plan};
 
 use super::checks::{self, Status};
 use super::*;
@@ -179,8 +179,8 @@ FAILED   stream EVT: missing
 
 #[test]
 fn a_paused_consumer_is_a_warning() {
-    use streams::Verdict;
-    use streams::plan::FieldChange;
+    use deploy::Verdict;
+    use deploy::plan::FieldChange;
 
     let (live, verdict) = (json!("2200-01-01T00:00:00Z"), Verdict::Note { text: "nothing is delivered".to_owned() });
     let changes = vec![FieldChange { field: "pause_until".to_owned(), live, declared: json!(null), verdict }];

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use anyhow::{Context, bail};
+use capture::erasure::{self, Messages, Record, Search};
 use cli_base::clock;
 use cli_base::output::Progress;
 use client::broker::Broker;
@@ -13,7 +14,6 @@ use client::{STREAM, consumers};
 use envelope::Subject;
 use flows::links::Links;
 use flows::{Kinds, RecordedEvent, Timeline};
-use replay::erasure::{self, Messages, Record, Search};
 use serde_json::json;
 use uuid::Uuid;
 
@@ -159,7 +159,7 @@ impl Selected {
     fn may_wait_for(&self, consumer: &ConsumerInfo) -> bool {
         let filters = consumer.filters();
         consumer.settled_sequence() < self.sequence
-            && (filters.is_empty() || filters.iter().any(|filter| nats_rules::covers(filter, &self.subject)))
+            && (filters.is_empty() || filters.iter().any(|filter| protocol::nats::covers(filter, &self.subject)))
     }
 }
 

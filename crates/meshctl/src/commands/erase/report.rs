@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
+use capture::erasure::Similar;
 use cli_base::output::Escaped;
 use client::services::Missing;
 use flows::timeline::section;
-use replay::erasure::Similar;
 use serde::Serialize;
 use uuid::Uuid;
 

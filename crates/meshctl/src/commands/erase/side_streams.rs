@@ -1,11 +1,11 @@
 //! Searches the operational events and the services' buckets, and erases from them.
 
 use anyhow::Context;
+use capture::erasure::{Record, Search, SearchResult, strings_of};
 use client::broker::Broker;
 use client::reader::Scan;
 use client::services::Asked;
 use envelope::ids;
-use replay::erasure::{Record, Search, SearchResult, strings_of};
 use serde_json::{Value, json};
 use uuid::Uuid;
 

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use capture::erasure::{self, Answer, Call, IDS_MAX, OBSERVER, Order, Plan, Request, Search, SearchResult, Sightings};
 use cli_base::outcome::Failure;
 use cli_base::output::Progress;
 use client::broker::{Broker, RequestError};
@@ -10,7 +11,6 @@ use client::declarations::Declarations;
 use client::services::{self, Asked, Missing};
 use flows::Kinds;
 use futures_util::future::join_all;
-use replay::erasure::{self, Answer, Call, IDS_MAX, OBSERVER, Order, Plan, Request, Search, SearchResult, Sightings};
 
 use super::events::Events;
 use super::side_streams;

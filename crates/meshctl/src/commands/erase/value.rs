@@ -2,9 +2,9 @@
 
 use std::path::Path;
 
+use capture::personal::Needle;
 use cli_base::json;
 use cli_base::outcome::Failure;
-use replay::personal::Needle;
 
 /// The characters that cannot be seen, and that no value begins or ends with.
 fn is_invisible(c: char) -> bool {

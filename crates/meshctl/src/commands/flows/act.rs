@@ -21,9 +21,9 @@ use client::broker::Broker;
 use client::declarations;
 use client::operation::Order;
 use client::selection::Selection;
-use control::act::TEXT_CHARS_MAX;
 use flows::operator::{Batch, Status, Subject};
 use project::permissions::OPERATOR;
+use protocol::act::TEXT_CHARS_MAX;
 
 use chosen::Chosen;
 pub(super) use possible::{possible, redrives};

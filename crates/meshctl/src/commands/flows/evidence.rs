@@ -3,13 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use ::control::explain::{ExplainReply, ExplainRequest, FAILED_AFTER_CLAIM};
-use ::mesh::patience;
 use client::broker::{Broker, RequestError};
 use client::{STREAM, control, services};
-use contracts::catalogue::ServiceEntry;
 use flows::{BlockedDelivery, Delivered, Silence, Survey, TimelineEvent, display_name, is_dead_letter};
 use futures_util::future::join_all;
+use protocol::explain::{ExplainReply, ExplainRequest, FAILED_AFTER_CLAIM};
+use sagamesh::patience;
+use sagamesh_contracts::catalogue::ServiceEntry;
 use serde::Serialize;
 use uuid::Uuid;
 

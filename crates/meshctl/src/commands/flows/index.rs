@@ -11,6 +11,7 @@ use anyhow::{Context, anyhow, ensure};
 use async_nats::jetstream::consumer::DeliverPolicy;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use capture::StoredEvent;
 use cli_base::clock;
 use cli_base::output::{Escaped, duration, say};
 use client::broker::{ANSWER_WITHIN, Broker, RequestError};
@@ -21,7 +22,6 @@ use flows::index::{
 };
 use flows::links::Placement;
 use futures_util::StreamExt;
-use replay::StoredEvent;
 use serde::de::DeserializeOwned;
 use tokio::time::timeout;
 use uuid::Uuid;

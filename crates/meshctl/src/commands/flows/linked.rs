@@ -3,14 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
+use capture::personal::{PersonalValues, Scope};
+use cli_base::text::{Escaped, table};
 use envelope::json::Json;
 use envelope::{Timestamp, ids};
 use flows::links::Link;
 use flows::timeline::section;
 use flows::{Kinds, RecordedEvent, Timeline, TimelineEvent, display_name, summary};
-use replay::personal::{PersonalValues, Scope};
 use serde::Serialize;
-use terminal::{Escaped, table};
 use uuid::Uuid;
 
 use super::reading::Reading;

@@ -322,7 +322,7 @@ impl Summary {
 
 impl fmt::Display for Page {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&terminal::table("", self.flows.iter().map(|flow| [flow.key.clone(), flow.to_string()])))?;
+        f.write_str(&cli_base::text::table("", self.flows.iter().map(|flow| [flow.key.clone(), flow.to_string()])))?;
         if self.flows.is_empty() {
             writeln!(f, "no such flow")?;
         }

@@ -2,13 +2,13 @@
 
 use std::fmt;
 
+use capture::personal::{PersonalValues, Scope};
 use client::broker::Broker;
 use client::control::ask;
 use client::declarations::Declarations;
-use control::saga::{SagaState, SagaStates};
 use envelope::json::Json;
 use futures_util::future::join_all;
-use replay::personal::{PersonalValues, Scope};
+use protocol::saga::{SagaState, SagaStates};
 use serde::Serialize;
 
 use super::exact::ExactTimeline;
@@ -39,7 +39,7 @@ pub(super) async fn of(broker: &Broker, timeline: &ExactTimeline, declarations: 
         values.learn(json.as_bytes(), fields);
     }
     let shown = |(service, SagaState { saga, key, version, ended, state }): (String, SagaState)| {
-        let revision = control::act::revision(version, &state);
+        let revision = protocol::act::revision(version, &state);
         let mut state = Json::parse(state.as_bytes()).unwrap_or_default();
         values.mask_json(&mut state, fields);
         ShownSaga { service, saga, key: values.mask(&key, Scope::Key), version, revision, ended, state }

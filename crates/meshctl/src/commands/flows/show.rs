@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
+use capture::personal::{PersonalValues, Scope};
 use clap::Args;
 use cli_base::clock;
 use cli_base::outcome::Outcome;
@@ -12,7 +13,6 @@ use client::declarations::Declarations;
 use flows::acts::Recorded;
 use flows::timeline::{Text, section};
 use flows::{Diagnosis, Kinds, Parts, Verdict, Wait};
-use replay::personal::{PersonalValues, Scope};
 use serde::Serialize;
 
 use super::exact::ExactTimeline;

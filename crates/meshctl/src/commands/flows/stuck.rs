@@ -10,11 +10,11 @@ use cli_base::output::Format;
 use client::broker::Broker;
 use client::declarations::Declarations;
 use client::reader;
-use contracts::catalogue::ServiceEntry;
 use envelope::{Timestamp, ids};
 use flows::diagnosis::Cause;
 use flows::index::Filter;
 use flows::{FlowState, Kinds, Since, Timeline, Verdict, Waits, is_dead_letter};
+use sagamesh_contracts::catalogue::ServiceEntry;
 use serde::Serialize;
 use uuid::Uuid;
 

@@ -2,18 +2,18 @@
 
 use std::fmt;
 
+use capture::personal::{PersonalValues, Scope};
 use clap::Args;
 use cli_base::outcome::Outcome;
 use cli_base::output::{Escaped, Format, reader_gone, say};
 use client::broker::Broker;
 use client::declarations::Declarations;
 use client::reader::Following;
-use control::act;
 use envelope::json::Json;
 use envelope::{DecodeError, Metadata, Timestamp, ids};
 use flows::links::{Links, Placement};
 use flows::{Kinds, RecordedEvent, acts, display_name, summary};
-use replay::personal::{PersonalValues, Scope};
+use protocol::act;
 use serde::Serialize;
 use uuid::Uuid;
 

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
-use contracts::catalogue::ServiceEntry;
 use flows::{FlowState, Kinds, Timeline, TimelineEvent};
+use sagamesh_contracts::catalogue::ServiceEntry;
 use serde::Serialize;
 
 use super::oldest::Oldest;

@@ -8,12 +8,12 @@ use cli_base::output::say;
 use client::broker::Broker;
 use client::control::ask;
 use client::{dead_letters, services};
-use control::dead::{Filter, ListRequest, Summary};
-use control::endpoint::Endpoint;
-use control::explain::Redrive;
 use flows::Timeline;
 use flows::links::Links;
 use futures_util::future::join_all;
+use protocol::dead::{Filter, ListRequest, Summary};
+use protocol::endpoint::Endpoint;
+use protocol::explain::Redrive;
 use serde::Serialize;
 use uuid::Uuid;
 

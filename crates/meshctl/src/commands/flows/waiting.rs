@@ -3,16 +3,16 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
-use ::mesh::patience;
 use async_nats::jetstream::consumer::DeliverPolicy;
 use cli_base::clock;
 use client::broker::{ANSWER_WITHIN, Broker};
 use client::heartbeat;
 use client::reader::Scan;
-use contracts::catalogue::ServiceEntry;
 use flows::links::Links;
 use flows::{Heartbeat, Kinds, LastDeliveries, RecordedEvent, Stalls, Survey, Timeline, Waits};
 use futures_util::future::join_all;
+use sagamesh::patience;
+use sagamesh_contracts::catalogue::ServiceEntry;
 use uuid::Uuid;
 
 use super::evidence;

@@ -9,8 +9,8 @@ use cli_base::outcome::Outcome;
 use cli_base::output::Format;
 use client::declarations::Sources;
 use client::seeds::{Key, Seeds};
+use deploy::Folder;
 use serde::Serialize;
-use streams::Folder;
 
 /// The arguments of `nats keys`.
 #[derive(Debug, Clone, Args)]

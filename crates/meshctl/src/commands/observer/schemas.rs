@@ -1,10 +1,10 @@
 //! Describes the installed schemas for the observer's pages, with the fields that `contracts docs` lists.
 
-use authoring::contracts::{FieldDoc, fields};
 use observer::Schemas;
 use observer::view::{EventField, EventSchema};
 use project::contracts::files::ContractFiles;
 use project::contracts::folder::ContractFolder;
+use scaffold::contracts::{FieldDoc, fields};
 
 /// The newest revision of each version. If two owners have one, the first wins, as in the catalogue.
 pub(super) fn describe(all: &[ContractFiles]) -> anyhow::Result<Schemas> {

@@ -2,10 +2,6 @@
 
 use std::fmt;
 
-use ::control::Reply;
-use ::control::endpoint::Endpoint;
-use ::control::operation::Action;
-use ::control::outbox::{RetryFilter, RetryPreview};
 use clap::Args;
 use cli_base::confirm::confirm;
 use cli_base::outcome::{Failure, Outcome};
@@ -13,6 +9,10 @@ use cli_base::output::{Format, say};
 use client::broker::Broker;
 use client::operation::{Details, Order};
 use client::services::{self, Asked};
+use protocol::Reply;
+use protocol::endpoint::Endpoint;
+use protocol::operation::Action;
+use protocol::outbox::{RetryFilter, RetryPreview};
 use serde::Serialize;
 use uuid::Uuid;
 

@@ -2,14 +2,14 @@
 
 use std::fmt;
 
-use ::control::Reply;
-use ::control::outbox::{self, Cause, Event, Lease, WhyRequest};
 use clap::Args;
 use cli_base::outcome::Outcome;
 use cli_base::output::seconds;
 use cli_base::output::{Escaped, Format};
 use client::broker::Broker;
 use client::services;
+use protocol::Reply;
+use protocol::outbox::{self, Cause, Event, Lease, WhyRequest};
 use serde::Serialize;
 use serde_json::Value;
 use uuid::Uuid;

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use capture::{Flow, Missing};
 use envelope::json::Json;
 use project::Service;
 use project::language::Language;
-use replay::{Flow, Missing};
 use sandbox::rows::leaves;
 use serde_json::Value;
 use sqlx::{Connection, PgConnection};

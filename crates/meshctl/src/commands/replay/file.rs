@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeSet, HashMap};
 
+use capture::{Flow, FlowReport, Header, Options, Replayed, Sandbox};
 use cli_base::output::{Format, Progress, say};
-use replay::{Flow, FlowReport, Header, Options, Replayed, Sandbox};
 use sandbox::errors::{did_not_start, failed};
 use sandbox::judge::Judge;
 use sandbox::servers::Servers;

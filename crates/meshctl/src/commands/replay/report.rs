@@ -3,8 +3,8 @@
 use std::fmt;
 use std::path::{Path, PathBuf};
 
+use capture::{Capture, FlowReport};
 use cli_base::output::{Escaped, Format};
-use replay::{Capture, FlowReport};
 use sandbox::contracts::Findings;
 use sandbox::servers::RunningSandbox;
 use sandbox::source::Source;

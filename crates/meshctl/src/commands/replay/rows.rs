@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use replay::writes::{Writes, WritesByStart};
-use replay::{Difference, Flow};
+use capture::writes::{Writes, WritesByStart};
+use capture::{Difference, Flow};
 use sandbox::writes::{self, Written};
 
 use super::verdict::Evidence;

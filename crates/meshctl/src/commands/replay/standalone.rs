@@ -5,12 +5,12 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
+use capture::{Flow, Header, Options, Pseudonyms};
 use cli_base::confirm::confirm;
 use cli_base::outcome::Failure;
 use cli_base::output::{Escaped, say};
 use project::Project;
 use project::contracts::files::ContractFiles;
-use replay::{Flow, Header, Options, Pseudonyms};
 use sandbox::output::Output;
 use sandbox::servers::Servers;
 use sandbox::source::Source;

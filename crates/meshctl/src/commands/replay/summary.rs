@@ -3,10 +3,10 @@
 use std::fmt;
 use std::path::{Path, PathBuf};
 
+use capture::{Difference, FlowReport};
 use cli_base::output::Escaped;
 use flows::display_name;
 use indicatif::HumanCount;
-use replay::{Difference, FlowReport};
 use sandbox::judge::FINISHED_WITH;
 use serde::Serialize;
 use uuid::Uuid;

@@ -3,8 +3,8 @@
 use std::collections::HashMap;
 use std::path::Path;
 
-use replay::writes::WritesByStart;
-use replay::{Flow, Header, Notes, Services};
+use capture::writes::WritesByStart;
+use capture::{Flow, Header, Notes, Services};
 use sandbox::output::Output;
 use sandbox::source::Source;
 use uuid::Uuid;

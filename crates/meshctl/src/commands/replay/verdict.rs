@@ -5,8 +5,8 @@
 
 use std::collections::{BTreeMap, HashMap};
 
+use capture::{Difference, Flow, FlowReport, Header, Missing, Notes, builds};
 use clap::ValueEnum;
-use replay::{Difference, Flow, FlowReport, Header, Missing, Notes, builds};
 use sandbox::servers::Inputs;
 use sandbox::writes::Written;
 use uuid::Uuid;
@@ -142,7 +142,7 @@ impl<'a> Evidence<'a> {
     /// Adds the fields in which this run differs from the first one.
     pub(super) fn with_varying_fields(&self, flow: &Flow, replayed: &Flow, mut notes: Notes) -> Notes {
         if let Some(first) = self.first_runs.get(&flow.id).and_then(|first| first.flow.as_ref()) {
-            notes.varying.extend(replay::varying_fields(first, replayed, |it| self.may_vary(flow, it)));
+            notes.varying.extend(capture::varying_fields(first, replayed, |it| self.may_vary(flow, it)));
         }
         notes
     }
@@ -261,7 +261,7 @@ fn repeated_failures(notes: &Notes, replayed: &Flow) -> Vec<String> {
         let Some(error) = &failure.error else { continue };
         let again =
             replayed.delivery(&failure.service, &failure.subscriber, failure.event).and_then(|it| it.error.as_ref());
-        let here = if again.is_some_and(|again| replay::is_same_error(error, again)) { "does" } else { "does not" };
+        let here = if again.is_some_and(|again| capture::is_same_error(error, again)) { "does" } else { "does not" };
         let build = failure.build.as_ref().map(|build| format!(" in the build {build}")).unwrap_or_default();
         let who = format!("{}/{}", failure.service, failure.subscriber);
         remarks.push(format!("before a redrive, {who} had failed{build}, which {here} recur here: {error}"));

@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use capture::protocol::{Reply, Request};
+use capture::{Difference, Flow, Sandbox, Services, StoredEvent};
 use project::Service;
-use replay::protocol::{Reply, Request};
-use replay::{Difference, Flow, Sandbox, Services, StoredEvent};
 use sandbox::servers::Servers;
 use sandbox::stepped::SteppedMesh;
 use tokio::time::Instant;

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use replay::{Flow, Options, Replayed, Sandbox, Services};
+use capture::{Flow, Options, Replayed, Sandbox, Services};
 use sandbox::rows::{Reader, Unstable};
 use sandbox::servers::Servers;
 use sandbox::source::Source;
@@ -24,10 +24,10 @@ pub(super) async fn baseline(
     let second = written(servers, source, options, |mut flow, replayed, services| {
         let mut notes = flow.notes();
         notes.varying.extend(
-            first_runs.get(&flow.id).into_iter().flat_map(|it| replay::varying_fields(it, &replayed.flow, |_| true)),
+            first_runs.get(&flow.id).into_iter().flat_map(|it| capture::varying_fields(it, &replayed.flow, |_| true)),
         );
         flow.set_notes(&notes);
-        if replay::compare(&flow, header, &replayed, services).is_empty() {
+        if capture::compare(&flow, header, &replayed, services).is_empty() {
             reproduced.insert(flow.id, evidence.as_reproduced(notes));
         }
     });
@@ -50,7 +50,7 @@ pub(super) async fn written(
     }
     for part in source.parts()? {
         for flow in part?.flows {
-            let replayed = replay::run(&mut mesh, &flow, options).await.map_err(|error| anyhow::anyhow!("{error}"))?;
+            let replayed = capture::run(&mut mesh, &flow, options).await.map_err(|error| anyhow::anyhow!("{error}"))?;
             let mut changes = BTreeMap::new();
             for (service, connection, reader, before) in &mut databases {
                 let after = reader.read(connection).await?;

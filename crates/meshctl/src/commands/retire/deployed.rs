@@ -2,16 +2,16 @@
 
 use std::collections::BTreeSet;
 
-use authoring::graph::{Finding, check};
 use client::broker::Broker;
 use client::declarations::store::{self, Packed};
 use client::declarations::{Declarations, Installed, Record};
 use client::jetstream::ConsumerInfo;
 use client::selection::Selection;
 use client::{STREAM, consumers};
+use deploy::gate::Registry;
 use project::contracts::files::ContractFiles;
 use project::permissions::OPERATOR;
-use streams::gate::Registry;
+use scaffold::graph::{Finding, check};
 
 pub(super) struct Deployed {
     pub(super) broker: Broker,

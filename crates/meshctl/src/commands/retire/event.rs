@@ -5,15 +5,15 @@ use std::str::FromStr;
 use std::{fmt, fs};
 
 use anyhow::Context;
-use authoring::sync::SyncFiles;
 use cli_base::names::advice;
 use cli_base::outcome::Failure;
-use contracts::Roles;
 use envelope::EventType;
-use nats_rules::DeclaredSubscriber;
 use project::Project;
 use project::contracts::files::ContractFiles;
 use project::contracts::folder::{Place, place};
+use protocol::nats::DeclaredSubscriber;
+use sagamesh_contracts::Roles;
+use scaffold::sync::SyncFiles;
 
 use super::Report;
 use super::deployed::{Deployed, Rewritten};

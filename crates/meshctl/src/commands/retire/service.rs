@@ -6,10 +6,10 @@ use cli_base::names::advice;
 use cli_base::outcome::Failure;
 use client::declarations::{Record, asset};
 use client::{STREAM, services};
-use contracts::Roles;
-use nats_rules::DeclaredSubscriber;
 use project::nats::AssetKind;
 use project::permissions::bucket_owner;
+use protocol::nats::DeclaredSubscriber;
+use sagamesh_contracts::Roles;
 use serde_json::json;
 
 use super::Report;

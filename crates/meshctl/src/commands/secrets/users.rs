@@ -3,10 +3,10 @@
 use cli_base::outcome::Failure;
 use client::declarations::{Record, store};
 use client::heartbeat;
-use contracts::catalogue::ServiceEntry;
 use project::Project;
 use project::nats::{Declaration, Permissions, User};
 use project::permissions::{self, OPERATOR, READ_ONLY};
+use sagamesh_contracts::catalogue::ServiceEntry;
 use serde::{Deserialize, Serialize};
 
 /// A user that the servers admit.

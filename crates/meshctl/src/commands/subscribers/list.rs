@@ -2,14 +2,14 @@
 
 use std::fmt;
 
-use ::control::Reply;
-use ::control::subscriber::{ListRequest, Subscriber, Subscribers};
 use cli_base::outcome::Outcome;
 use cli_base::output::{Escaped, Format, say, table};
 use client::broker::Broker;
 use client::replicas::Replicas;
 use client::{STREAM, dead_letters, services};
 use futures_util::future::join_all;
+use protocol::Reply;
+use protocol::subscriber::{ListRequest, Subscriber, Subscribers};
 use serde::Serialize;
 
 use crate::commands::received::Received;

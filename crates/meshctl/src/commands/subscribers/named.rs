@@ -1,10 +1,10 @@
 //! The subscriber that a command acts on.
 
-use ::control::subscriber::PauseRequest;
-use ::control::{Request, View};
 use clap::Args;
 use client::broker::Broker;
 use client::control;
+use protocol::subscriber::PauseRequest;
+use protocol::{Request, View};
 
 /// The reason that is recorded when none is given.
 pub(super) const NO_REASON: &str = "none given";

@@ -3,13 +3,13 @@
 use std::fmt;
 use std::time::Duration;
 
-use ::control::Reply;
-use ::control::rebuild::{Gaps, Preview, PreviewRequest, Rebuild, ShowRequest, StartRequest, State};
 use clap::Args;
 use cli_base::confirm::confirm;
 use cli_base::outcome::{Failure, Outcome};
 use cli_base::output::{Escaped, Format, Progress, say};
 use client::broker::Broker;
+use protocol::Reply;
+use protocol::rebuild::{Gaps, Preview, PreviewRequest, Rebuild, ShowRequest, StartRequest, State};
 use tokio::time::{Instant, sleep};
 
 use super::named::{NO_REASON, Named};

@@ -2,8 +2,6 @@
 
 use std::fmt;
 
-use ::control::dead::{Filter, PreviewRequest};
-use ::control::operation::Action;
 use anyhow::{Context, bail, ensure};
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
@@ -15,11 +13,13 @@ use client::declarations::{Installed, store};
 use client::operation::{Details, Order};
 use client::replicas::Replicas;
 use client::{STREAM, consumers, control, dead_letters};
-use nats_rules::{DECLARATIONS_AGE_MAX, DeclaredSubscriber};
+use deploy::subscribers;
 use project::nats::config::without_server_notes;
 use project::nats::{AssetKind, Config};
+use protocol::dead::{Filter, PreviewRequest};
+use protocol::nats::{DECLARATIONS_AGE_MAX, DeclaredSubscriber};
+use protocol::operation::Action;
 use serde::Serialize;
-use streams::subscribers;
 
 use super::named::{NO_REASON, Named};
 

@@ -87,7 +87,7 @@ async fn each_kind_of_harm_is_refused_except_in_a_private_mesh() {
     }
     publish(&world, &[2]);
     let of_dev = Submission::of_run(&Project::load(&world.path("travel")).unwrap(), &[]).unwrap();
-    assert_eq!(streams::install(&operator(&world).await, &of_dev).await.unwrap().applied, Some(true));
+    assert_eq!(deploy::install(&operator(&world).await, &of_dev).await.unwrap().applied, Some(true));
 }
 
 #[tokio::test]

@@ -4,8 +4,8 @@ use std::fs;
 
 use rig::travel::{OPERATOR, World};
 use rig::{checkout, each, run};
+use sagamesh_testkit::{Nats, NatsOptions};
 use serde_json::{Value, json};
-use testkit::{Nats, NatsOptions};
 
 /// The shop's stream configuration with this size limit.
 fn limited(max_bytes: u64) -> Value {
@@ -131,7 +131,7 @@ async fn another_owners_asset_is_changed_only_with_take_over() {
 }
 
 #[tokio::test]
-async fn a_shop_that_installed_nothing_is_still_known_when_a_project_joins_it() {
+async fn a_project_joins_a_mesh_that_has_installed_nothing_and_leaves_its_stream_alone() {
     let world = World::new(&OPERATOR).await;
     world.nats.apply(checkout("nats")).await.unwrap();
     let mut tuned = ask(&world, "STREAM.INFO.EVT", json!({})).await["config"].take();
@@ -141,10 +141,8 @@ async fn a_shop_that_installed_nothing_is_still_known_when_a_project_joins_it() 
     world.expect(0, "travel", "streams diff").await;
     assert_eq!(max_bytes(&world).await, 1 << 20);
     world.publish("BK-1", &["trips.trip_requested"], json!({})).await;
-    world.publish("order-1", &["orders.order_created"], json!({})).await;
     let listed = world.expect(0, "elsewhere", "flows list --json").await;
-    assert_eq!(each(&serde_json::from_str::<Value>(&listed.out).unwrap()["flows"], "kind"), ["order", "trip"]);
-    assert!(listed.err.contains("the shop runs in this mesh"), "{}", listed.err);
+    assert_eq!(each(&serde_json::from_str::<Value>(&listed.out).unwrap()["flows"], "kind"), ["trip"]);
 }
 
 #[tokio::test]

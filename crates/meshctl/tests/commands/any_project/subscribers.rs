@@ -3,7 +3,7 @@
 use std::fs;
 
 use futures_util::StreamExt;
-use nats_rules::DECLARATIONS_AGE_MAX;
+use protocol::nats::DECLARATIONS_AGE_MAX;
 use rig::travel::{OPERATOR, World};
 use serde_json::{Value, json};
 use tokio::time::Instant;

@@ -47,7 +47,7 @@ async fn replicas_share_wake_hints_and_pulls_within_their_account() {
 /// The steps of `helm/UPGRADING.md` for a single server.
 #[tokio::test]
 async fn streams_and_consumers_move_to_the_new_account_with_their_folder() {
-    let home = testkit::scratch::dir("upgrade").unwrap();
+    let home = sagamesh_testkit::scratch::dir("upgrade").unwrap();
     let before = Nats::start(shared().directory(home.path())).await.unwrap();
     prepare(&broker(&before, OPERATOR).await, &broker(&before, "orders").await).await;
     before.term().await.unwrap();

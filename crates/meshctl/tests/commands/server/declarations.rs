@@ -17,12 +17,12 @@ fn changed(mut declaration: Declaration, asset: &str, fields: &Value) -> Declara
 
 /// Returns the plan that refuses the field, and asserts that `apply` also refuses and leaves the server unchanged.
 async fn refusal(operator: &Broker, declaration: &Declaration, field: &str) -> String {
-    let before = streams::live(operator, declaration).await.unwrap();
+    let before = deploy::live(operator, declaration).await.unwrap();
     let planned = plan(operator, declaration).await;
     assert!(planned.refused().any(|(_, change)| change.field == field), "{field}: {planned}");
-    let applied = streams::apply(operator, declaration).await.unwrap();
+    let applied = deploy::apply(operator, declaration).await.unwrap();
     assert!(!applied.applied, "{applied}");
-    assert_eq!(streams::live(operator, declaration).await.unwrap(), before);
+    assert_eq!(deploy::live(operator, declaration).await.unwrap(), before);
     planned.to_string()
 }
 
@@ -176,5 +176,5 @@ async fn server_limits_are_not_drift_and_are_named_when_exceeded() {
     assert!(refusal(&operator, &declared(), "max_ack_pending").await.contains("limit of 500"));
     let greedy = changed(declaration, "payments", &json!({ "max_batch": 101 }));
     assert!(refusal(&operator, &greedy, "max_batch").await.contains("limit of 100"));
-    assert_eq!(streams::consumers(&operator, "EVT").await.unwrap().len(), 4, "no trial is left behind");
+    assert_eq!(deploy::consumers(&operator, "EVT").await.unwrap().len(), 4, "no trial is left behind");
 }

@@ -6,12 +6,12 @@ use std::time::Duration;
 use async_nats::{Client, ConnectOptions};
 use client::broker::{Broker, RequestError};
 use client::target::{NatsTls, Target};
+use deploy::Plan;
 use project::nats::Declaration;
 use project::permissions::OPERATOR;
+use sagamesh_testkit::{Nats, NatsOptions};
 use sandbox::users::nats_users;
 use serde_json::json;
-use streams::Plan;
-use testkit::{Nats, NatsOptions};
 
 /// The timeout of every wait; only a failing test reaches it.
 pub(super) const PATIENCE: Duration = Duration::from_secs(120);
@@ -45,7 +45,7 @@ pub(super) fn target(nats: &Nats, seed: &Path) -> Target {
 }
 
 pub(super) async fn plan(broker: &Broker, declaration: &Declaration) -> Plan {
-    streams::plan(broker, declaration).await.unwrap()
+    deploy::plan(broker, declaration).await.unwrap()
 }
 
 /// Publishes an event as `orders`, and returns the time at which it was stored.
@@ -62,7 +62,7 @@ pub(super) async fn pending(operator: &Broker, durable: &str) -> u64 {
 
 /// Checks that `payments` is refused everything that only other users may do.
 pub(super) async fn refuses(operator: &Broker, payments: &Broker) {
-    streams::apply(operator, &declared()).await.unwrap();
+    deploy::apply(operator, &declared()).await.unwrap();
     let own = json!({ "name": "all", "durable_name": "all", "ack_policy": "explicit" });
     let attempts = [
         ("evt.orders.order_confirmed.v1.7", "{}".to_owned()),
@@ -100,7 +100,7 @@ pub(super) async fn round_trip(client: &Client) {
 }
 
 pub(super) async fn applies(operator: &Broker, declaration: &Declaration) {
-    let applied = streams::apply(operator, declaration).await.unwrap();
+    let applied = deploy::apply(operator, declaration).await.unwrap();
     assert!(applied.applied, "{applied}");
     let after = plan(operator, declaration).await;
     assert!(after.is_empty(), "{after}");

@@ -7,9 +7,9 @@ use client::broker::Broker;
 use futures_util::{FutureExt, StreamExt};
 use project::accounts;
 use project::permissions::OPERATOR;
+use sagamesh_testkit::{Nats, NatsOptions, wait};
 use sandbox::users::nats_users;
 use serde_json::{Value, json};
-use testkit::{Nats, NatsOptions, wait};
 
 use super::fixtures::{PATIENCE, broker, declared};
 
@@ -31,7 +31,7 @@ pub(super) fn separate() -> NatsOptions {
 /// Applies the declarations, and stores events for `payments` to pull.
 pub(super) async fn prepare(operator: &Broker, orders: &Broker) {
     let declaration = declared();
-    wait::until("the streams", PATIENCE, || streams::apply(operator, &declaration)).await.unwrap();
+    wait::until("the streams", PATIENCE, || deploy::apply(operator, &declaration)).await.unwrap();
     for _ in 0..EVENTS {
         wait::until("a stored event", PATIENCE, || orders.request(CONSUMED, b"{}".into())).await.unwrap();
     }

@@ -7,7 +7,7 @@ const FOREIGN: &str = "evt.payments.payment_processed.v1.0";
 #[tokio::test]
 async fn a_reply_subject_gives_a_service_no_right_to_publish() {
     let (nats, operator) = server(&declared()).await;
-    streams::apply(&operator, &declared()).await.unwrap();
+    deploy::apply(&operator, &declared()).await.unwrap();
     let orders = broker(&nats, "orders").await;
     let mut wakes = orders.client.subscribe("mesh.wake.orders").await.unwrap();
     for subject in [FOREIGN, "$JS.API.CONSUMER.DELETE.EVT.payments"] {
@@ -22,7 +22,7 @@ async fn a_reply_subject_gives_a_service_no_right_to_publish() {
 #[tokio::test]
 async fn a_server_reply_on_an_event_subject_has_no_event_headers() {
     let (nats, operator) = server(&declared()).await;
-    streams::apply(&operator, &declared()).await.unwrap();
+    deploy::apply(&operator, &declared()).await.unwrap();
     let orders = client(&nats, "orders").await;
     orders.publish_with_reply("$JS.API.STREAM.INFO.EVT", FOREIGN, "".into()).await.unwrap();
     let last = json!({ "last_by_subj": FOREIGN });

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use client::broker::Broker;
+use deploy::retention::{inspect, retain};
+use sagamesh_testkit::wait;
 use serde_json::{Value, json};
-use streams::retention::{inspect, retain};
-use testkit::wait;
 
 use super::fixtures::{PATIENCE, broker, declared, plan, publish_event, server};
 
@@ -25,7 +25,7 @@ async fn the_retention_follows_a_consumer_that_is_behind_and_is_no_drift() {
     inbox.insert("duplicate_window".into(), json!(SECOND));
     declaration.consumers.retain(|name, _| name == "notifications");
     let (nats, operator) = server(&declaration).await;
-    assert!(streams::apply(&operator, &declaration).await.unwrap().applied);
+    assert!(deploy::apply(&operator, &declaration).await.unwrap().applied);
     let orders = broker(&nats, "orders").await;
     publish_event(&orders, &operator, "evt.orders.unheard_of.v1.7").await;
     publish_event(&orders, &operator, "evt.orders.order_confirmed.v1.7").await;
@@ -45,7 +45,7 @@ async fn the_retention_follows_a_consumer_that_is_behind_and_is_no_drift() {
     let drift = plan(&operator, &declaration).await;
     assert!(drift.is_empty(), "{drift}");
     declaration.stream.insert("description".into(), json!("another"));
-    assert!(streams::apply(&operator, &declaration).await.unwrap().applied);
+    assert!(deploy::apply(&operator, &declaration).await.unwrap().applied);
     assert!(inspect(&operator).await.unwrap().is_extended);
 
     operator.api("CONSUMER.RESET.EVT.notifications", &json!({ "seq": 3 })).await.unwrap();

@@ -7,9 +7,9 @@ use async_nats::HeaderMap;
 use futures_util::StreamExt;
 use project::nats::Declaration;
 use project::permissions::OPERATOR;
+use sagamesh_testkit::{Nats, NatsOptions};
 use sandbox::users::nats_users;
 use serde_json::{Value, json};
-use testkit::{Nats, NatsOptions};
 use tokio::process::Command;
 
 /// The NATS address and credentials that subcommands run with.

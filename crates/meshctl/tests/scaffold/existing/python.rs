@@ -4,7 +4,7 @@ use std::fs;
 use std::os::unix::fs::symlink;
 
 use rig::Project;
-use testkit::install;
+use sagamesh_testkit::install;
 
 use super::{adopt, code_of_step, member, publishes_in_its_own_test, repository, sell, shell};
 

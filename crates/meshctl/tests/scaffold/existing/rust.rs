@@ -30,7 +30,7 @@ fn workspace() -> Generated {
     let ours: toml::Table = std::fs::read_to_string(checkout("Cargo.toml")).unwrap().parse().unwrap();
     let profiles = toml::Table::from_iter([("profile".to_owned(), ours["profile"].clone())]);
     let manifest = format!(
-        "[workspace]\nresolver = '3'\nmembers = ['services/*']\npackage.edition = '2024'\ndependencies.mesh.path = {:?}\n\
+        "[workspace]\nresolver = '3'\nmembers = ['services/*']\npackage.edition = '2024'\ndependencies.sagamesh.path = {:?}\n\
          dependencies.sqlx = {{ version = '0.9', default-features = false, features = ['postgres'] }}\n{profiles}",
         checkout("crates/mesh")
     );

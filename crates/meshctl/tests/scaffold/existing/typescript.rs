@@ -4,8 +4,8 @@ use std::fs;
 use std::os::unix::fs::symlink;
 
 use rig::Project;
+use sagamesh_testkit::install;
 use serde_json::json;
-use testkit::install;
 
 use super::{adopt, code_of_step, member, publishes_in_its_own_test, repository, sell, shell};
 

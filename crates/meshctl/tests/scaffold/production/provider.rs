@@ -39,6 +39,6 @@ async fn charge(State(provider): State<Arc<Provider>>, Path((id, key)): Path<(St
         return StatusCode::SERVICE_UNAVAILABLE;
     }
     provider.charges.lock().unwrap().entry(id).or_default().insert(key);
-    testkit::wait::elapse(CHARGE_TAKES).await;
+    sagamesh_testkit::wait::elapse(CHARGE_TAKES).await;
     StatusCode::OK
 }

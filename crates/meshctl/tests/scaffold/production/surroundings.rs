@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use rig::http::{self, reserve_port};
 use rig::{PATIENCE, Project, expect};
+use sagamesh_testkit::{ChildProcess, Nats, Pooler, Postgres, Program, Proxy, wait};
 use sqlx::PgPool;
-use testkit::{ChildProcess, Nats, Pooler, Postgres, Program, Proxy, wait};
 use tokio::net::TcpSocket;
 
 const SERVICE: &str = "payments";

@@ -12,8 +12,8 @@ use client::broker::Broker;
 use client::target::{NatsTls, Target};
 use rig::travel::{OPERATOR, World};
 use rig::{checkout, run};
+use sagamesh_testkit::{ChildProcess, Nats, NatsOptions};
 use serde_json::{Value, json};
-use testkit::{ChildProcess, Nats, NatsOptions};
 
 use crate::any_project::pods::{Desk, ended, logged};
 

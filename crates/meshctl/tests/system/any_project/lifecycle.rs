@@ -5,8 +5,8 @@ use std::fs;
 use charts::{Helm, Values};
 use rig::travel::{OPERATOR, World};
 use rig::{Dev, Project, checkout};
+use sagamesh_testkit::install::HelmMajor;
 use serde_json::{Value, json};
-use testkit::install::HelmMajor;
 
 async fn init(world: &World, arguments: &str) {
     let mut init = world.command("elsewhere", &format!("init {arguments} --mesh"));

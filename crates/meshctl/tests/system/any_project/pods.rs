@@ -9,10 +9,10 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use charts::{Helm, Manifest, Object, Values};
 use rig::{PATIENCE, Ran, checkout};
+use sagamesh_testkit::install::{self, HelmMajor};
+use sagamesh_testkit::{ChildProcess, Program, wait};
 use serde_json::Value;
 use tempfile::TempDir;
-use testkit::install::{self, HelmMajor};
-use testkit::{ChildProcess, Program, wait};
 use tokio::process::Command;
 
 const MESHCTL: &str = env!("CARGO_BIN_EXE_meshctl");

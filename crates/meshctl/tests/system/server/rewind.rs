@@ -3,9 +3,9 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use cli_base::output::Format;
+use deploy::rewind::{Rewind, rewind};
 use envelope::Timestamp;
 use meshctl::outcome::Outcome;
-use streams::rewind::{Rewind, rewind};
 use tokio::time::Instant;
 
 use super::*;
@@ -34,7 +34,7 @@ async fn until_paused(operator: &Broker) -> Value {
 
 async fn applied() -> (Nats, Broker) {
     let (nats, operator) = server(&declared()).await;
-    streams::apply(&operator, &declared()).await.unwrap();
+    deploy::apply(&operator, &declared()).await.unwrap();
     (nats, operator)
 }
 
@@ -151,7 +151,7 @@ async fn on_a_cluster_under_traffic_the_deliveries_before_and_after_a_rewind_do_
 async fn a_new_consumer_starts_at_its_declared_position() {
     let mut declaration = declared();
     let (nats, operator) = server(&declaration).await;
-    streams::apply(&operator, &declaration).await.unwrap();
+    deploy::apply(&operator, &declaration).await.unwrap();
     let orders = broker(&nats, "orders").await;
     publish_event(&orders, &operator, "evt.orders.order_created.v1.7").await;
     let second = publish_event(&orders, &operator, "evt.orders.order_created.v1.7").await;
@@ -166,10 +166,10 @@ async fn a_new_consumer_starts_at_its_declared_position() {
         consumer.extend([("name".to_owned(), json!(name)), ("durable_name".to_owned(), json!(name))]);
         consumer.extend(begins.as_object().unwrap().clone());
         declaration.consumers.insert(name.to_owned(), consumer);
-        assert!(streams::apply(&operator, &declaration).await.unwrap().applied);
+        assert!(deploy::apply(&operator, &declaration).await.unwrap().applied);
         assert_eq!(pending(&operator, name).await, expected, "{name}");
         let info = operator.api(&format!("CONSUMER.INFO.EVT.{name}"), &json!({})).await.unwrap();
-        let beginning = streams::rewind::beginning(&operator, &info["config"]).await;
+        let beginning = deploy::rewind::beginning(&operator, &info["config"]).await;
         assert_eq!(beginning.as_ref().ok().copied().flatten(), earliest, "{name}: {beginning:?}");
         // A rewind on the server agrees with that start position.
         let result = rewind(&operator, name, earliest.unwrap_or(1)).await;
@@ -184,7 +184,7 @@ async fn a_new_consumer_starts_at_its_declared_position() {
 async fn a_new_subscriber_starts_at_its_services_position_unless_rewound() {
     let mut declaration = declared();
     let (nats, operator) = server(&declaration).await;
-    streams::apply(&operator, &declaration).await.unwrap();
+    deploy::apply(&operator, &declaration).await.unwrap();
     let orders = broker(&nats, "orders").await;
     for subject in ["evt.orders.order_created.v1.7", "evt.orders.order_confirmed.v1.7", "evt.orders.order_created.v1.7"]
     {
@@ -199,7 +199,7 @@ async fn a_new_subscriber_starts_at_its_services_position_unless_rewound() {
     }
     let filters = declaration.consumers.get_mut("payments").unwrap()["filter_subjects"].as_array_mut().unwrap();
     filters.push(json!("evt.orders.order_confirmed.v1.*"));
-    assert!(streams::apply(&operator, &declaration).await.unwrap().applied);
+    assert!(deploy::apply(&operator, &declaration).await.unwrap().applied);
     publish_event(&orders, &operator, "evt.orders.order_confirmed.v1.7").await;
     assert_eq!(pending(&operator, "payments").await, 1, "events stored before the change are not delivered");
 
@@ -221,7 +221,7 @@ async fn a_new_subscriber_starts_at_its_services_position_unless_rewound() {
 async fn a_rewind_skips_no_unacknowledged_message() {
     let declaration = declared();
     let (nats, operator) = server(&declaration).await;
-    streams::apply(&operator, &declaration).await.unwrap();
+    deploy::apply(&operator, &declaration).await.unwrap();
     let orders = broker(&nats, "orders").await;
     let mut last = String::new();
     for _ in 0..3 {
@@ -239,6 +239,6 @@ async fn a_rewind_skips_no_unacknowledged_message() {
     }
     let rewind = Rewind { service: "payments".to_owned(), to: last.parse().unwrap(), yes: true };
     let target = target(&nats, nats.creds_file(OPERATOR).unwrap());
-    let outcome = streams::run(streams::Verb::Rewind(rewind), &target, Format::Json).await.unwrap();
+    let outcome = deploy::run(deploy::Verb::Rewind(rewind), &target, Format::Json).await.unwrap();
     assert_eq!((outcome, pending(&operator, "payments").await), (Outcome::Yes, 3));
 }

@@ -1,11 +1,11 @@
 //! Tests `doctor`, `flows list` and `flows stuck` against a running service that has dead letters.
 
 use events::PaymentDeclined;
-use mesh::clock::{Clock, System};
-use mesh::config::Config;
-use mesh::testing::{Running, message, migrate};
-use mesh::{Failure, Handled, PublishError, Received, Subscriber, Tx};
 use rig::until_printed;
+use sagamesh::clock::{Clock, System};
+use sagamesh::config::Config;
+use sagamesh::testing::{Running, message, migrate};
+use sagamesh::{Failure, Handled, PublishError, Received, Subscriber, Tx};
 
 use super::*;
 
@@ -61,8 +61,9 @@ async fn doctor_and_flows_list_show_dead_letters_and_diverged_ones_fail_doctor()
     let caller = Caller { url: nats.url(), creds: None };
     assert_eq!(caller.code(&["streams", "apply"]).await, 0);
     let service = || orders::service(orders::Settings::default()).subscribe(MeetHeldKey);
-    let database =
-        testkit::database("orders", |url: String| async move { migrate(&service(), &url).await }).await.unwrap();
+    let database = sagamesh_testkit::database("orders", |url: String| async move { migrate(&service(), &url).await })
+        .await
+        .unwrap();
     let mut config = Config::new(database.url().parse().unwrap(), nats.url());
     config.process.listen = ([127, 0, 0, 1], 0).into();
     let running = Running::start(service(), config).await.unwrap();

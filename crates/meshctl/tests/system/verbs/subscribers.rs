@@ -1,9 +1,9 @@
 //! Tests `subscribers`, `dead redrive --rehearse` and `doctor` against a running service that has only its own NATS permissions.
 
 use events::PaymentDeclined;
-use mesh::config::Config;
-use mesh::testing::{Running, migrate};
-use mesh::{Failure, Handled, Tx, publishes, subscriber};
+use sagamesh::config::Config;
+use sagamesh::testing::{Running, migrate};
+use sagamesh::{Failure, Handled, Tx, publishes, subscriber};
 
 use super::dead_letters::{decline, place};
 use super::*;
@@ -31,8 +31,9 @@ async fn a_subscriber_is_paused_rehearsed_resumed_and_rebuilt() {
     let caller = Caller::of(&nats);
     assert_eq!(caller.code(&["streams", "apply"]).await, 0);
     let service = || orders::service(orders::Settings::default()).subscribe(ListDeclines);
-    let database =
-        testkit::database("orders", |url: String| async move { migrate(&service(), &url).await }).await.unwrap();
+    let database = sagamesh_testkit::database("orders", |url: String| async move { migrate(&service(), &url).await })
+        .await
+        .unwrap();
     sqlx::raw_sql("create table decline as select 100 as n").execute(database.pool()).await.unwrap();
     let omitted = "insert into mesh.cron (name, next_at, updated_at, omission, omitted_at)
                    values ('close-day', now(), now(), 'runs were left out', now())";

@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use control::act::{Choices, ListRequest, Timer, revision};
 use envelope::ids;
 use flows::operator::Target;
 use futures_util::future::join_all;
+use protocol::act::{Choices, ListRequest, Timer, revision};
 use tokio::time::timeout;
 
 use crate::access::Caller;

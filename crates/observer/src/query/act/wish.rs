@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use control::act::Edit;
 use flows::acts;
 use flows::operator::{Subject, Wish};
+use protocol::act::Edit;
 
 use crate::error::Error;
 use crate::query::filter::service_name;

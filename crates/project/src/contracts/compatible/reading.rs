@@ -261,7 +261,7 @@ fn with_fields_of(outer: &Map<String, Value>, branch: &Value) -> Value {
 /// An optional field is left out, and never written as null, whatever its generator says.
 fn never_null(field: &Value) -> Value {
     let mut object = json!({ "properties": { "field": field } });
-    contracts::contract::never_null(&mut object);
+    sagamesh_contracts::contract::never_null(&mut object);
     object["properties"]["field"].take()
 }
 

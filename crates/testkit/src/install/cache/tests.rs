@@ -13,8 +13,8 @@ fn chosen(variables: &[(&str, &str)], root: bool) -> Option<PathBuf> {
 fn the_cache_is_where_the_variables_say() {
     let all = [("TESTKIT_CACHE", "/srv/kit"), ("XDG_CACHE_HOME", "/srv/xdg"), ("HOME", "/srv/home")];
     assert_eq!(chosen(&all, false), Some("/srv/kit".into()));
-    assert_eq!(chosen(&all[1..], false), Some("/srv/xdg/event-mesh".into()));
-    assert_eq!(chosen(&all[2..], false), Some("/srv/home/.cache/event-mesh".into()));
+    assert_eq!(chosen(&all[1..], false), Some("/srv/xdg/sagamesh".into()));
+    assert_eq!(chosen(&all[2..], false), Some("/srv/home/.cache/sagamesh".into()));
     assert_eq!(chosen(&[], false), None);
 }
 

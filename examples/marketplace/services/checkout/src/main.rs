@@ -3,7 +3,7 @@
 mod order;
 mod requests;
 
-use mesh::Service;
+use sagamesh::Service;
 use sqlx::migrate::Migrator;
 
 #[tokio::main]

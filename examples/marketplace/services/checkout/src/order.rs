@@ -1,5 +1,5 @@
 use marketplace::*;
-use mesh::prelude::*;
+use sagamesh::prelude::*;
 use uuid::Uuid;
 
 /// All sellers have to accept, and then all have to be paid. Otherwise every acceptance and every payout is undone.

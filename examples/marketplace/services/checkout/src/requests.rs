@@ -3,8 +3,8 @@
 use std::collections::HashSet;
 
 use marketplace::{CancellationRequested, OrderPlaced, Share};
-use mesh::http::Path;
-use mesh::prelude::*;
+use sagamesh::http::Path;
+use sagamesh::prelude::*;
 use uuid::Uuid;
 
 #[derive(Clone, serde::Deserialize)]
@@ -30,8 +30,8 @@ pub(crate) async fn cancel_order(tx: &mut Tx, Path(order_id): Path<Uuid>) -> Res
 
 /// Refuses here what would later be a dead letter.
 fn check(shares: &[Share]) -> Result<(), String> {
-    if !(1..=mesh::JOIN_PARTS_MAX).contains(&shares.len()) {
-        return Err(format!("an order has 1 to {} shares, not {}", mesh::JOIN_PARTS_MAX, shares.len()));
+    if !(1..=sagamesh::JOIN_PARTS_MAX).contains(&shares.len()) {
+        return Err(format!("an order has 1 to {} shares, not {}", sagamesh::JOIN_PARTS_MAX, shares.len()));
     }
     let mut sellers = HashSet::new();
     for (index, Share { seller, cents }) in shares.iter().enumerate() {

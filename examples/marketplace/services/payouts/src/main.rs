@@ -3,7 +3,7 @@
 mod bank;
 mod transfers;
 
-use mesh::Service;
+use sagamesh::Service;
 use sqlx::migrate::Migrator;
 
 #[tokio::main]

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::anyhow;
 use marketplace::{PayoutDeclined, PayoutRequested, PayoutReversed, PayoutSent, ReversalRequested};
-use mesh::prelude::*;
+use sagamesh::prelude::*;
 
 use crate::bank::Bank;
 

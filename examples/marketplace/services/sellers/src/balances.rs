@@ -3,9 +3,9 @@
 use axum::extract::State;
 use axum::{Json, Router, routing};
 use marketplace::{PayoutReversed, PayoutSent};
-use mesh::Mesh;
-use mesh::http::Path;
-use mesh::prelude::*;
+use sagamesh::Mesh;
+use sagamesh::http::Path;
+use sagamesh::prelude::*;
 use serde_json::{Value, json};
 
 #[subscriber("credit-seller", publishes![], read_model = "balances", reset = clear)]

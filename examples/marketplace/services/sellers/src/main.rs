@@ -3,7 +3,7 @@
 mod balances;
 mod offers;
 
-use mesh::Service;
+use sagamesh::Service;
 
 #[tokio::main]
 async fn main() -> std::process::ExitCode {

@@ -1,7 +1,7 @@
 //! Accepts, refuses and releases parts.
 
 use marketplace::{PartAccepted, PartOffered, PartRefused, PartReleased, PartWithdrawn};
-use mesh::prelude::*;
+use sagamesh::prelude::*;
 
 #[subscriber("answer-offer", publishes![PartAccepted, PartRefused])]
 pub(crate) async fn answer_offer(tx: &mut Tx, event: PartOffered) -> Result<Handled, Failure> {

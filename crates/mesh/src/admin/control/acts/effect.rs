@@ -1,6 +1,6 @@
 //! The effect of each kind of act: checked before its transaction, and then run in it.
 
-use control::act::{self, Action, Change, Done, Edit, NewValue, Preview, PreviewedEvent, PreviewedState, Timer};
+use protocol::act::{self, Action, Change, Done, Edit, NewValue, Preview, PreviewedEvent, PreviewedState, Timer};
 use sqlx::PgPool;
 use uuid::Uuid;
 

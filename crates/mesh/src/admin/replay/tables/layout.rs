@@ -1,13 +1,13 @@
 //! Reads and writes the rows of a captured table as JSON.
 
 use anyhow::ensure;
+use capture::state;
+use capture::writes::JSON_NULL;
 use envelope::json::Json;
-use replay::state;
-use replay::writes::JSON_NULL;
 use serde_json::{Map, Value};
 use sqlx::{AssertSqlSafe, Connection, PgConnection};
 
-/// A row by column. Long numbers are wrapped, as in [`replay::state`].
+/// A row by column. Long numbers are wrapped, as in [`capture::state`].
 pub(super) type Row = Map<String, Value>;
 
 /// The columns of a table in the connected database.

@@ -2,9 +2,9 @@
 
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
+use sagamesh_testkit::{Nats, NatsOptions, Postgres, PostgresOptions};
 use sqlx::postgres::PgSslMode;
 use sqlx::{Connection, PgConnection};
-use testkit::{Nats, NatsOptions, Postgres, PostgresOptions};
 
 use super::*;
 
@@ -78,7 +78,7 @@ fn libpq_variables_apply_to_parameters_that_the_url_omits() {
     assert!(read(address, &[("PGSSLMODE", "verify_full")]).unwrap_err().starts_with("PGSSLMODE: expected disable,"));
     assert!(read(address, &[("PGSSLCRL", "a.crl")]).unwrap_err().starts_with("PGSSLCRL: revocation lists"));
 
-    let home = testkit::scratch::dir("home").unwrap();
+    let home = sagamesh_testkit::scratch::dir("home").unwrap();
     std::fs::create_dir(home.path().join(".postgresql")).unwrap();
     std::fs::write(home.path().join(".postgresql/root.crt"), "").unwrap();
     let variables = [("PGSSLMODE", "require"), ("HOME", home.path().to_str().unwrap())];
@@ -136,7 +136,7 @@ proptest! {
 async fn a_ca_file_is_used_in_every_verifying_mode_and_refused_with_a_byte_order_mark() {
     let postgres = Postgres::start(PostgresOptions::new().without_fsync().mutual_tls()).await.unwrap();
     postgres.create_role_database("orders", "orders").await.unwrap();
-    let (ours, folder) = (postgres.tls_files().unwrap(), testkit::scratch::dir("marked").unwrap());
+    let (ours, folder) = (postgres.tls_files().unwrap(), sagamesh_testkit::scratch::dir("marked").unwrap());
     let saved = |mark: &str, path: &std::path::Path| {
         let copy = folder.path().join(path.file_name().unwrap());
         std::fs::write(&copy, format!("{mark}{}", std::fs::read_to_string(path).unwrap().replace('\n', "\r\n")))

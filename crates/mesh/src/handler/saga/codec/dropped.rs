@@ -4,8 +4,8 @@
 
 use std::collections::BTreeMap;
 
+use capture::state::{from_json, to_json};
 use envelope::json::Json;
-use replay::state::{from_json, to_json};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};

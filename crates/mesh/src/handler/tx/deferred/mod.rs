@@ -68,7 +68,7 @@ impl Tx {
     ///
     /// # Examples
     /// ```
-    /// use mesh::{Failure, Handled, Tx};
+    /// use sagamesh::{Failure, Handled, Tx};
     ///
     /// async fn charge(tx: &mut Tx, account: &str, amount: i64) -> Result<Handled, Failure> {
     ///     tx.defer("insert into payment (account, amount) values ($1, $2)").bind(account).bind(amount).await?;

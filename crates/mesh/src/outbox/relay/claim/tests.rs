@@ -1,8 +1,8 @@
 //! Tests the query that reads the relay's next rows.
 
+use sagamesh_testkit::TestDatabase;
 use sqlx::postgres::PgPoolOptions;
 use sqlx::{PgConnection, PgPool};
-use testkit::TestDatabase;
 use time::OffsetDateTime;
 use uuid::Uuid;
 

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
+use sagamesh_testkit::{Direction, Proxy};
 use sqlx::PgPool;
-use testkit::{Direction, Proxy};
 use tokio_util::sync::CancellationToken;
 
 use super::*;

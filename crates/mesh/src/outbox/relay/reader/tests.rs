@@ -1,8 +1,8 @@
 //! Tests the relay's reading of the outbox.
 
+use sagamesh_testkit::{PostgresOptions, TestDatabase, wait};
 use sqlx::migrate::Migrator;
 use sqlx::{Executor, Postgres};
-use testkit::{PostgresOptions, TestDatabase, wait};
 
 use super::*;
 use crate::postgres::schema;
@@ -111,7 +111,7 @@ async fn the_rows_of_a_key_that_was_held_are_read_when_it_is_free() {
 #[tokio::test]
 async fn a_floor_from_before_a_server_crash_hides_no_rows() {
     let options = PostgresOptions::new().setting("wal_writer_delay", "10s");
-    let postgres = testkit::Postgres::start(options).await.unwrap();
+    let postgres = sagamesh_testkit::Postgres::start(options).await.unwrap();
     postgres.create_role_database("mesh", "mesh").await.unwrap();
     let url = postgres.url_for("mesh", "mesh");
     schema::migrate(&url.parse::<sqlx::postgres::PgConnectOptions>().unwrap(), &Migrator::DEFAULT).await.unwrap();

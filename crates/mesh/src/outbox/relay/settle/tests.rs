@@ -1,6 +1,6 @@
 //! Tests the statements that settle published rows.
 
-use testkit::TestDatabase;
+use sagamesh_testkit::TestDatabase;
 
 use super::*;
 use crate::outbox::relay::claim::{self, Range};

@@ -1,9 +1,9 @@
 //! Tests the search for the tables of a service in its database.
 
+use sagamesh_testkit::{Postgres, PostgresOptions, TestDatabase};
 use sqlx::migrate::Migrator;
 use sqlx::postgres::PgConnectOptions;
 use sqlx::{Connection, PgConnection};
-use testkit::{Postgres, PostgresOptions, TestDatabase};
 
 use super::Tables;
 use crate::base::errors::Refused;

@@ -67,7 +67,7 @@ mod tests {
     use std::time::Duration;
 
     use async_nats::jetstream;
-    use testkit::{Nats, NatsOptions, wait};
+    use sagamesh_testkit::{Nats, NatsOptions, wait};
     use tokio::sync::Mutex;
 
     use super::*;

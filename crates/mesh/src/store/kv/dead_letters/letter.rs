@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use control::dead::Candidate;
 use envelope::Timestamp;
+use protocol::dead::Candidate;
 use serde::{Deserialize, Serialize};
 use time::OffsetDateTime;
 use uuid::Uuid;

@@ -1,6 +1,6 @@
 //! Reads from the stored jobs what they have done with some dead letters.
 
-use control::history::{ENTRIES_MAX, Entry, Subject};
+use protocol::history::{ENTRIES_MAX, Entry, Subject};
 
 use super::job::{Job, Member};
 use super::redriver::KvRedriver;

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use control::operation::{Action, Overview, Progress, StartRequest, Trouble};
 use envelope::Timestamp;
+use protocol::operation::{Action, Overview, Progress, StartRequest, Trouble};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use control::operation::{Action, Overview, StartRequest, TOKEN_SECONDS};
+use protocol::operation::{Action, Overview, StartRequest, TOKEN_SECONDS};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 

@@ -1,7 +1,7 @@
 //! Leases a job to one process, and records its progress. Every write of the job's entry renews the lease, and a job that its
 //! owner has not written for [`LEASE`] can be taken over.
 
-use control::operation::{Action, Progress, StartRequest};
+use protocol::operation::{Action, Progress, StartRequest};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 

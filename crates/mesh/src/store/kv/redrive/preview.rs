@@ -2,8 +2,8 @@
 
 use std::collections::{HashMap, HashSet};
 
-use control::dead::{Filter, Preview};
-use control::operation::Action;
+use protocol::dead::{Filter, Preview};
+use protocol::operation::Action;
 
 use super::job::Member;
 use super::redriver::KvRedriver;

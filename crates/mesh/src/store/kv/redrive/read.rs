@@ -1,7 +1,7 @@
 //! Lists and shows dead letters for operators.
 
-use control::dead::{Details, Filter, Page, Payload, Summary};
 use envelope::RawMessage;
+use protocol::dead::{Details, Filter, Page, Payload, Summary};
 use serde_json::{Value, json};
 use time::OffsetDateTime;
 

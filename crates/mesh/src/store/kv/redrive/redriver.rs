@@ -3,11 +3,11 @@
 use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use control::dead::{Details, Filter, LIMIT_MAX, Page, Preview, Summary};
-use control::history::{Entry, Subject};
-use control::operation::{Action, Overview, Progress, StartRequest};
-use control::rehearsal::{Rehearsal, Rehearsed};
 use envelope::Timestamp;
+use protocol::dead::{Details, Filter, LIMIT_MAX, Page, Preview, Summary};
+use protocol::history::{Entry, Subject};
+use protocol::operation::{Action, Overview, Progress, StartRequest};
+use protocol::rehearsal::{Rehearsal, Rehearsed};
 use tokio::time::Instant;
 use uuid::Uuid;
 

@@ -6,7 +6,7 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use control::operation::Action;
+use protocol::operation::Action;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 

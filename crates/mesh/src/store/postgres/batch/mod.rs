@@ -50,7 +50,7 @@ struct Progress {
 }
 
 /// Runs one transaction. `parts_of` gives the calls for the units that it has claimed.
-pub(super) async fn attempt(
+pub(crate) async fn attempt(
     inbox: &SqlInbox,
     units: &[Unit],
     writes: Writes,

@@ -2,8 +2,8 @@
 
 use std::collections::HashSet;
 
-use control::dead::{Filter, Preview};
-use control::operation::{Action, TOKEN_SECONDS};
+use protocol::dead::{Filter, Preview};
+use protocol::operation::{Action, TOKEN_SECONDS};
 use sha2::{Digest, Sha256};
 use sqlx::{PgConnection, PgPool};
 use uuid::Uuid;

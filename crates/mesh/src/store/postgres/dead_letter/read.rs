@@ -1,6 +1,6 @@
 //! Lists and shows dead letters for operators.
 
-use control::dead::{Details, Filter, Page, Payload, Summary};
+use protocol::dead::{Details, Filter, Page, Payload, Summary};
 use serde_json::Value;
 use sqlx::PgPool;
 use uuid::Uuid;

@@ -3,10 +3,10 @@
 use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use control::dead::{Details, Filter, Page, Preview};
-use control::history::{Entry, Subject};
-use control::operation::{Action, Overview, Progress, StartRequest};
-use control::rehearsal::Rehearsal;
+use protocol::dead::{Details, Filter, Page, Preview};
+use protocol::history::{Entry, Subject};
+use protocol::operation::{Action, Overview, Progress, StartRequest};
+use protocol::rehearsal::Rehearsal;
 use sqlx::PgPool;
 use uuid::Uuid;
 

@@ -10,9 +10,9 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::Context;
+use capture::erasure::{Messages, Order, Record, Search};
 use envelope::ids;
 use futures_util::TryStreamExt;
-use replay::erasure::{Messages, Order, Record, Search};
 use sqlx::{AssertSqlSafe, PgPool};
 use tokio::time::Instant;
 use uuid::Uuid;

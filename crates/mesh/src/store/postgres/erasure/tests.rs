@@ -1,4 +1,4 @@
-use replay::erasure::{Query, Request};
+use capture::erasure::{Query, Request};
 
 use super::*;
 use crate::postgres::schema;

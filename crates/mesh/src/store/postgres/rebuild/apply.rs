@@ -12,14 +12,14 @@ use tracing::Span;
 use uuid::Uuid;
 
 use super::model::ReadModel;
-use super::remote;
 use super::run::Run;
 use crate::delivery::execution::isolated;
 use crate::delivery::{DeadReason, Ended, ErasedSubscriber, Incoming, Outage, Outcome, ParkReason, Unit, Verdict};
 use crate::handler::failure::{Failure, OrReject};
 use crate::handler::kind::Kind;
-use crate::handler::remote::library::Endpoint;
 use crate::handler::tx::{Tx, Writes};
+use crate::sidecar::handler::library::Endpoint;
+use crate::sidecar::store::rebuild as sidecar;
 use crate::store::postgres::batch::parts::parts;
 use crate::store::postgres::batch::{self, Broken};
 use crate::store::postgres::inbox::from_failure;
@@ -96,7 +96,7 @@ impl Applier {
         match (work, self.model.subscribers.iter().find_map(|subscriber| subscriber.library_claims())) {
             (Work::Reset(created, sequences), Some(endpoint)) => {
                 let hooks = Endpoint::new(&endpoint.program, "resets", self.model.name, TIMEOUT);
-                remote::reset(&self.inbox, (&self.model, &self.run), &hooks, created, sequences).await
+                sidecar::reset(&self.inbox, (&self.model, &self.run), &hooks, created, sequences).await
             }
             (Work::Apply(events), Some(_)) => self.post_unblocked(events).await,
             (work, _) => self.transaction(work).await,
@@ -111,7 +111,7 @@ impl Applier {
         }
         for stretch in Vec::from_iter(free.chunk_by(|(one, _), (next, _)| one.name() == next.name())) {
             let events = Vec::from_iter(stretch.iter().map(|(_, event)| event));
-            remote::apply(&self.inbox, &self.run, &stretch[0].0, &events).await?;
+            sidecar::apply(&self.inbox, &self.run, &stretch[0].0, &events).await?;
         }
         Ok(())
     }

@@ -7,5 +7,4 @@
 pub(crate) mod apply;
 pub(crate) mod fill;
 pub(crate) mod model;
-mod remote;
 pub(crate) mod run;

@@ -1,7 +1,7 @@
 //! A rebuild's rows in `mesh.rebuild`, and their changes of state. Each subscriber of the read model has one, since claims look
 //! for their own, and every statement changes them together.
 
-use control::rebuild::Rebuild;
+use protocol::rebuild::Rebuild;
 use sqlx::PgPool;
 use sqlx::types::Json;
 use time::OffsetDateTime;
@@ -14,7 +14,7 @@ use crate::store::operation::sanitize_reason;
 pub(crate) struct Run {
     /// Those of the read model's subscribers that the run was recorded for, in the order of their names.
     pub(crate) subscribers: Vec<String>,
-    pub(super) number: i32,
+    pub(crate) number: i32,
     pub(crate) is_reset: bool,
     pub(crate) stream_created: Option<OffsetDateTime>,
     pub(crate) next_sequence: u64,

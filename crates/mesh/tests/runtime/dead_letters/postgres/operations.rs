@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use envelope::Event;
-use mesh::testing::{Running, TestBed};
-use mesh::{Failure, Handled, Received, Subscriber, Tx};
+use sagamesh::testing::{Running, TestBed};
+use sagamesh::{Failure, Handled, Received, Subscriber, Tx};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use uuid::Uuid;
@@ -118,7 +118,7 @@ async fn a_parked_newer_version_is_redriven_by_a_build_that_knows_it() {
     config.process.newer_version_wait = Duration::from_millis(1);
     let running = Running::start(service().subscribe(AnswerOpened::always()), config).await.unwrap();
     let event = OpenedAgain { id: Uuid::from_u128(1), n: 5 };
-    world.publish(&mesh::testing::message(&event, Uuid::from_u128(9)).unwrap(), "newer").await;
+    world.publish(&sagamesh::testing::message(&event, Uuid::from_u128(9)).unwrap(), "newer").await;
     world.until_count("select count(*) from mesh.dead_letter where reason = 'newer_version'", 1).await;
     let operator = Operator::of(&world).await;
     // This build still cannot read it.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use mesh::prelude::*;
+use sagamesh::prelude::*;
 use serde_json::{Value, json};
 
 use crate::fixtures::fault::{Fault, run_until_dead_lettered};

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use mesh::{Failure, Handled, Received, Subscriber, Tx};
+use sagamesh::{Failure, Handled, Received, Subscriber, Tx};
 use tokio::sync::Notify;
 
 use crate::fixtures::fault::run_until_dead_lettered;

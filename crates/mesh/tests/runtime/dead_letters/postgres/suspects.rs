@@ -3,7 +3,7 @@
 use async_nats::jetstream::AckKind;
 use async_nats::jetstream::consumer::PullConsumer;
 use futures_util::StreamExt;
-use mesh::testing::message;
+use sagamesh::testing::message;
 use uuid::Uuid;
 
 use crate::fixtures::fault::{Fault, effects, run_until_dead_lettered};
@@ -12,7 +12,8 @@ use crate::world::World;
 
 /// Makes the consumer's next message a redelivery.
 async fn give_back_next(world: &World) {
-    let durable: PullConsumer = world.jetstream().await.get_consumer_from_stream(SERVICE, mesh::STREAM).await.unwrap();
+    let durable: PullConsumer =
+        world.jetstream().await.get_consumer_from_stream(SERVICE, sagamesh::STREAM).await.unwrap();
     let next = durable.batch().max_messages(1).messages().await.unwrap().next().await.unwrap().unwrap();
     next.double_ack_with(AckKind::Nak(None)).await.unwrap();
 }

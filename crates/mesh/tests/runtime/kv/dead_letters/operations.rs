@@ -56,7 +56,7 @@ async fn a_discard_during_a_redrive_skips_the_running_dead_letter() {
 async fn a_message_stored_in_parts_is_reassembled_and_fully_removed() {
     let world = KvWorld::start().await;
     let running = world.run(service(always())).await;
-    let mut raw = mesh::testing::message(&opened(1, 1), id(1, 1)).unwrap();
+    let mut raw = sagamesh::testing::message(&opened(1, 1), id(1, 1)).unwrap();
     raw.body = vec![b'x'; 300_000];
     world.publish_raw(&raw, "large").await;
     world.until_acknowledged().await;

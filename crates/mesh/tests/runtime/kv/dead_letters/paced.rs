@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use mesh::testing::RunningKv;
+use sagamesh::testing::RunningKv;
 use serde_json::json;
 
 use crate::fixtures::kv::probe::{always, script, service};
@@ -39,9 +39,9 @@ async fn a_pause_survives_a_restart_and_neither_it_nor_a_requested_retry_uses_an
 
 #[tokio::test]
 async fn fairness_is_refused_without_a_database() {
-    #[mesh::subscriber("fair", fairness = mesh::Fairness::among(mesh::ContextKey::<u32>::new("tenant")))]
-    async fn fair(_: &mut mesh::Kv, _: Opened) -> Result<mesh::Handled, mesh::Failure> {
-        Ok(mesh::Handled::Effect)
+    #[sagamesh::subscriber("fair", fairness = sagamesh::Fairness::among(sagamesh::ContextKey::<u32>::new("tenant")))]
+    async fn fair(_: &mut sagamesh::Kv, _: Opened) -> Result<sagamesh::Handled, sagamesh::Failure> {
+        Ok(sagamesh::Handled::Effect)
     }
     let world = KvWorld::start().await;
     let error = RunningKv::start(service(always()).subscribe(Fair), world.config()).await.unwrap_err();

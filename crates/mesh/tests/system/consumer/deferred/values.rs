@@ -2,19 +2,19 @@
 
 use std::sync::LazyLock;
 
-use mesh::testing::Running;
-use mesh::{Failure, Tx};
 use proptest::prelude::*;
 use proptest::strategy::ValueTree;
 use proptest::test_runner::TestRunner;
 use proptest::{collection, option};
+use sagamesh::testing::Running;
+use sagamesh::{Failure, Tx};
+use sagamesh_testkit::{Pooler, PostgresOptions};
 use sqlx::encode::IsNull;
 use sqlx::error::BoxDynError;
 use sqlx::postgres::types::Oid;
 use sqlx::postgres::{PgArgumentBuffer, PgTypeInfo};
 use sqlx::types::Json;
 use sqlx::{Encode, Postgres, Type};
-use testkit::{Pooler, PostgresOptions};
 use time::{OffsetDateTime, PrimitiveDateTime};
 use uuid::Uuid;
 
@@ -128,7 +128,7 @@ async fn defer(tx: &mut Tx, n: i32) -> Result<(), Failure> {
 /// The pooler hands out its backends in turn, and they read text under unusual settings.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn deferred_values_equal_bound_ones_through_a_pooler() {
-    let postgres = testkit::Postgres::start(PostgresOptions::new().without_fsync()).await.unwrap();
+    let postgres = sagamesh_testkit::Postgres::start(PostgresOptions::new().without_fsync()).await.unwrap();
     let world = World::on(&postgres).await;
     sqlx::raw_sql(TABLES).execute(world.pool()).await.unwrap();
     publish_backlog(&world).await;

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use anyhow::anyhow;
 use envelope::ContextKey;
-use mesh::http::{NoBody, Operation, Problem, Reply};
-use mesh::{Failure, Handled, Received, Subscriber, Tx};
+use sagamesh::http::{NoBody, Operation, Problem, Reply};
+use sagamesh::{Failure, Handled, Received, Subscriber, Tx};
 use sqlx::{Connection, PgPool};
 use uuid::Uuid;
 

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use mesh::prelude::*;
-use mesh::testing::Running;
+use sagamesh::prelude::*;
+use sagamesh::testing::Running;
+use sagamesh_testkit::wait::elapse;
 use serde_json::json;
-use testkit::wait::elapse;
 
 use crate::fixtures::fault::{Fault, effects, run_until_dead_lettered};
 use crate::fixtures::operator::Operator;

@@ -1,6 +1,6 @@
 //! An operator's act that a failover has lost is redone at its place among the deliveries, or reported.
 
-use control::act::Record;
+use protocol::act::Record;
 use serde_json::json;
 use uuid::Uuid;
 

@@ -4,9 +4,9 @@ use std::num::NonZeroUsize;
 use std::sync::{Arc, Mutex};
 
 use async_nats::jetstream::AckKind;
-use mesh::testing::Running;
-use mesh::{Call, CallSubscriber, Failure, Handled, Policy, Received, Tx};
-use testkit::wait;
+use sagamesh::testing::Running;
+use sagamesh::{Call, CallSubscriber, Failure, Handled, Policy, Received, Tx};
+use sagamesh_testkit::wait;
 use tokio::sync::Semaphore;
 
 use super::{Bed, LETTERS, NOTICED, pull};

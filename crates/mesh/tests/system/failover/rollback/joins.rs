@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 use std::sync::Mutex;
 use std::time::Duration;
 
-use mesh::prelude::*;
-use mesh::testing::Running;
+use sagamesh::prelude::*;
+use sagamesh::testing::Running;
+use sagamesh_testkit::{Postgres, PostgresOptions};
 use serde::{Deserialize, Serialize};
-use testkit::{Postgres, PostgresOptions};
 use uuid::Uuid;
 
 use super::{Bed, LETTERS, NOTICED};
@@ -18,7 +18,7 @@ use crate::world::{World, execute};
 
 macro_rules! events {
     ($domain:literal, $key:ident: $($name:ident),*) => { $(
-        #[derive(Debug, Serialize, Deserialize, schemars::JsonSchema, contracts::Event)]
+        #[derive(Debug, Serialize, Deserialize, schemars::JsonSchema, sagamesh_contracts::Event)]
         #[event(domain = $domain, key = $key)]
         struct $name { order_id: Uuid, seller: String }
     )* };
@@ -69,7 +69,7 @@ impl Market {
     async fn start(order: u128, metadata: &[(&str, &str)]) -> Self {
         let postgres = Postgres::start(PostgresOptions::new().without_fsync()).await.unwrap();
         let world = World::on(&postgres).await;
-        let stream = world.jetstream().await.get_stream(mesh::STREAM).await.unwrap();
+        let stream = world.jetstream().await.get_stream(sagamesh::STREAM).await.unwrap();
         let mut config = stream.consumer_info(SERVICE).await.unwrap().config;
         let entries = [("mesh.key_order", "across_subscribers")].into_iter().chain(metadata.iter().copied());
         config.metadata.extend(entries.map(|(key, value)| (key.to_owned(), value.to_owned())));

@@ -4,8 +4,8 @@ use std::sync::{Arc, Mutex};
 
 use envelope::EventType;
 use futures_util::future::BoxFuture;
-use mesh::remote::{Kind, Mode, Options, Post, RemoteSubscriber, ReplyEvent, Transport};
-use mesh::{Failure, OrReject};
+use sagamesh::remote::{Kind, Mode, Options, Post, RemoteSubscriber, ReplyEvent, Transport};
+use sagamesh::{Failure, OrReject};
 use serde_json::{Value, json};
 use sqlx::PgPool;
 

@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use envelope::Timestamp;
 use futures_util::StreamExt;
-use mesh::testing::Running;
+use sagamesh::testing::Running;
+use sagamesh_testkit::{Postgres, PostgresOptions, wait};
 use sqlx::PgPool;
 use sqlx::postgres::PgPoolCopyExt;
-use testkit::{Postgres, PostgresOptions, wait};
 use time::OffsetDateTime;
 use uuid::Uuid;
 
@@ -60,7 +60,7 @@ async fn a_restore_older_than_the_stream_is_reported_until_it_is_cleared() {
     bed.until_settled(1).await;
     bill(world, 1, 0).await;
     bed.until_settled(2).await;
-    let stream = world.jetstream().await.get_stream(mesh::STREAM).await.unwrap();
+    let stream = world.jetstream().await.get_stream(sagamesh::STREAM).await.unwrap();
     stream.purge().sequence(2).await.unwrap();
     let first = stream.get_raw_message(2).await.unwrap().time;
 
@@ -89,7 +89,7 @@ async fn after_an_erasure_that_the_database_has_lost_nothing_acts_on_stale_state
     bed.until_settled(4).await;
     bill(world, 2, 30).await;
     bed.until_settled(6).await;
-    let stream = world.jetstream().await.get_stream(mesh::STREAM).await.unwrap();
+    let stream = world.jetstream().await.get_stream(sagamesh::STREAM).await.unwrap();
     for erased in 2..=4 {
         stream.delete_message(erased).await.unwrap();
     }
@@ -129,7 +129,7 @@ async fn a_lost_event_older_than_the_outbox_retention_is_redone() {
 #[tokio::test]
 async fn recovery_waits_until_a_dump_is_loaded_and_has_its_keys() {
     let (bed, running) = Bed::start().await;
-    let (world, folder) = (&bed.world, testkit::scratch::dir("dump").unwrap());
+    let (world, folder) = (&bed.world, sagamesh_testkit::scratch::dir("dump").unwrap());
     let (programs, dump) = (bed.postgres.programs().to_str().unwrap(), folder.path().join("dump"));
     let dump = dump.to_str().unwrap();
     deposit(world, 100).await;

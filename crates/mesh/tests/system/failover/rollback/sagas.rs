@@ -1,7 +1,7 @@
 //! Saga state comes back after a failover, in a service without a `Replay`.
 
-use mesh::prelude::*;
-use mesh::testing::TestBed;
+use sagamesh::prelude::*;
+use sagamesh::testing::TestBed;
 use uuid::Uuid;
 
 use super::{Bed, LETTERS, NOTICED};
@@ -17,7 +17,7 @@ struct RequestTrip;
 
 impl Operation for RequestTrip {
     const NAME: &'static str = "request-trip";
-    const PUBLISHES: mesh::Publishes = mesh::publishes![TripRequested];
+    const PUBLISHES: sagamesh::Publishes = sagamesh::publishes![TripRequested];
     const ONLY_PUBLISHES: bool = true;
     type Path = ();
     type Body = NoBody;

@@ -1,7 +1,7 @@
 //! When a process crashes during an operation, the dead letter in flight remains, and another process continues with the rest.
 
+use sagamesh_testkit::wait::elapse;
 use serde_json::json;
-use testkit::wait::elapse;
 use uuid::Uuid;
 
 use crate::fixtures::kv::letters::{rejecting, run_until_dead_lettered};

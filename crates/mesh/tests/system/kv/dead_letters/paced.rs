@@ -1,7 +1,7 @@
 //! The backlog of a failing key is parked without a database too.
 
-use mesh::Received;
-use testkit::wait;
+use sagamesh::Received;
+use sagamesh_testkit::wait;
 
 use crate::fixtures::kv::probe::{script, service};
 use crate::fixtures::kv::world::KvWorld;

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
+use sagamesh_testkit::wait;
+use sagamesh_testkit::wait::elapse;
 use serde_json::json;
-use testkit::wait;
-use testkit::wait::elapse;
 use tokio::sync::watch;
 use uuid::Uuid;
 

@@ -1,6 +1,6 @@
 //! Tests which events are captured with a flow that has links.
 
-use replay::file::{self, Counts};
+use capture::file::{self, Counts};
 use sandbox::story;
 
 use super::*;
@@ -14,7 +14,7 @@ fn captured(stream: &str, selected: &str) -> Vec<Flow> {
         spool.add(&event).unwrap();
     }
     spool.close().unwrap();
-    let header = replay::Header {
+    let header = capture::Header {
         time: cli_base::clock::now(),
         selection: String::new(),
         builds: [].into(),

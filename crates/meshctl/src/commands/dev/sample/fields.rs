@@ -1,8 +1,8 @@
 //! Overrides the fields of a sample. A schema allows unknown fields, so a misspelt one has to be refused here. No I/O.
 
-use authoring::sync::sample;
 use cli_base::names;
 use envelope::json::Json;
+use scaffold::sync::sample;
 use serde_json::Value;
 
 pub(super) fn set(target: &mut Json, schema: &Value, path: &[String], value: &Json) -> Result<(), String> {

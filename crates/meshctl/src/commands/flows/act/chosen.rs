@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use capture::StoredEvent;
+use capture::personal::PersonalValues;
 use clap::Args;
 use cli_base::clock;
 use cli_base::outcome::Failure;
@@ -12,8 +14,6 @@ use client::message::event_at;
 use flows::Timeline;
 use flows::operator::Target;
 use futures_util::{StreamExt, TryStreamExt, stream};
-use replay::StoredEvent;
-use replay::personal::PersonalValues;
 use uuid::Uuid;
 
 use crate::commands::flows::index::Index;

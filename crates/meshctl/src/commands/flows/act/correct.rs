@@ -9,12 +9,12 @@ use client::broker::{Broker, RequestError};
 use client::control::ask;
 use client::declarations::Declarations;
 use client::services::{Asked, Missing};
-use control::act::Edit;
-use control::explain::ExplainRequest;
-use control::saga::{SagaState, SagaStates, SagasRequest};
 use envelope::ids;
 use flows::operator::{Subject, Wish};
 use futures_util::future::join_all;
+use protocol::act::Edit;
+use protocol::explain::ExplainRequest;
+use protocol::saga::{SagaState, SagaStates, SagasRequest};
 
 use super::KEY_FLAG;
 use super::chosen::Chosen;

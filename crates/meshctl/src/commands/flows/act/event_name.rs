@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use cli_base::outcome::Failure;
-use contracts::catalogue::ServiceEntry;
 use flows::display_name;
+use sagamesh_contracts::catalogue::ServiceEntry;
 
 /// The `<domain>.<event>` of the catalogue's event that is named so, or like `OrderCancelled`.
 pub(super) fn resolve(name: &str, services: &[ServiceEntry]) -> anyhow::Result<String> {

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use client::declarations::Declarations;
-use contracts::Roles;
 use flows::{Blocker, Timeline};
+use sagamesh_contracts::Roles;
 
 use crate::commands::flows::evidence::Deliveries;
 use crate::commands::flows::sagas::ShownSaga;

@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fmt;
 
+use capture::personal::Scope;
 use cli_base::output::table;
 use envelope::json::Json;
 use flows::operator::{Batch, PlannedAct, Status, Wish};
-use replay::personal::Scope;
 use serde::Serialize;
 use uuid::Uuid;
 

@@ -4,10 +4,10 @@ use clap::Args;
 use client::broker::Broker;
 use client::control::ask;
 use client::declarations::Declarations;
-use control::act::ListRequest;
 use envelope::ids;
 use flows::operator::{Subject, Wish};
 use futures_util::{StreamExt, TryStreamExt, stream};
+use protocol::act::ListRequest;
 
 use super::chosen::{Chosen, FLOWS_AT_ONCE, Which};
 use super::services::unanswered;

@@ -6,8 +6,8 @@ use async_trait::async_trait;
 use cli_base::outcome::Failure;
 use client::broker::{Broker, RequestError};
 use client::control::ask;
-use control::Request;
 use flows::operator::Services;
+use protocol::Request;
 
 pub(super) struct Control<'a>(pub(super) &'a Broker);
 
@@ -28,7 +28,7 @@ impl Services for Control<'_> {
     }
 
     fn limit(usual: Duration) -> Duration {
-        mesh::patience::limit(usual)
+        sagamesh::patience::limit(usual)
     }
 }
 

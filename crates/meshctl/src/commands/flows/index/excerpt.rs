@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use capture::StoredEvent;
 use cli_base::clock;
 use envelope::json::Json;
 use envelope::{Timestamp, ids};
@@ -9,7 +10,6 @@ use flows::index::Query;
 use flows::links::{Links, Placement};
 use flows::sorted::Sorted;
 use flows::{Kinds, RecordedEvent, Timeline};
-use replay::StoredEvent;
 use uuid::Uuid;
 
 use super::{Index, flows_named_by};

@@ -2,12 +2,12 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use contracts::Roles;
-use contracts::catalogue::ServiceEntry;
 use envelope::ids;
 use envelope::json::Json;
 use flows::sorted::Sorted;
 use flows::{FlowState, Heartbeat, Kinds, Silence, Survey};
+use sagamesh_contracts::Roles;
+use sagamesh_contracts::catalogue::ServiceEntry;
 
 use super::*;
 use crate::commands::flows::batch::Batch;

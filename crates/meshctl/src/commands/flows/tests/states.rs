@@ -8,7 +8,7 @@ use crate::commands::flows::scan::Window;
 use flows::{FlowState, Since};
 
 fn shop() -> Kinds {
-    let Catalogue { services, flows } = Catalogue::built_in().unwrap();
+    let Catalogue { services, flows } = Catalogue::read(&rig::checkout("events")).unwrap();
     Kinds::new(&services, &flows, [].into())
 }
 

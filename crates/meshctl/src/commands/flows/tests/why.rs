@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use contracts::catalogue::ServiceEntry;
-use control::explain::ExplainReply;
 use flows::diagnosis::Cause;
 use flows::links::Links;
 use flows::{
     Blocked, Blocker, Delivered, Diagnoser, Diagnosis, Evidence, Handler, Heartbeat, Kinds, Retry, Survey, Unpublished,
 };
+use protocol::explain::ExplainReply;
+use sagamesh_contracts::catalogue::ServiceEntry;
 
 use super::*;
 use crate::commands::flows::stuck::{Report, Stuck};

@@ -9,9 +9,9 @@ use project::contracts::files::ContractFiles;
 use project::contracts::folder::hash;
 use project::permissions::user;
 use rig::travel::{OPERATOR, World};
+use sagamesh_testkit::{Nats, NatsOptions};
 use sandbox::users::nats_users;
 use serde_json::{Value, json};
-use testkit::{Nats, NatsOptions};
 use tokio::time::{Duration, interval};
 
 pub(super) const TRIPS: &str = "travel/contracts/catalogue/trips.json";

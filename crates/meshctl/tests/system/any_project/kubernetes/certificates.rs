@@ -3,11 +3,11 @@
 use std::fs;
 
 use futures_util::StreamExt;
-use mesh::clock::{Clock, System};
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
 use rig::{PATIENCE, run};
+use sagamesh::clock::{Clock, System};
+use sagamesh_testkit::{ChildProcess, Program, install, wait};
 use serde_json::Value;
-use testkit::{ChildProcess, Program, install, wait};
 use time::{Duration, OffsetDateTime};
 
 use crate::any_project::pods::{Desk, logged};

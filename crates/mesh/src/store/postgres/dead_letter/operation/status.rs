@@ -1,7 +1,7 @@
 //! Reads the progress of operations.
 
-use control::history::{ENTRIES_MAX, Entry, Subject};
-use control::operation::{Overview, Progress, Trouble};
+use protocol::history::{ENTRIES_MAX, Entry, Subject};
+use protocol::operation::{Overview, Progress, Trouble};
 use sqlx::PgPool;
 use uuid::Uuid;
 

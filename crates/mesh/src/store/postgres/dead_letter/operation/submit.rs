@@ -1,6 +1,6 @@
 //! Starts an operation: records it, checks its token against the current set, and applies it.
 
-use control::operation::{Action, Progress, StartRequest};
+use protocol::operation::{Action, Progress, StartRequest};
 use sqlx::{PgConnection, PgPool};
 use uuid::Uuid;
 
