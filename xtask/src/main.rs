@@ -50,7 +50,7 @@ enum Task {
     /// Measure the times that the manual promises, one at a time, and fail if one is missed; needs an idle machine
     Promises,
     /// Check dependencies, module layers, sizes, words, SQL, documents and the time limits of tests
-    Tidy(tidy::Tidy),
+    Tidy,
     /// Write the next migration of the schema `mesh` from what has changed in migrations/routines
     ///
     /// Run it again with the same name after further edits: it rewrites the newest migration, if it has written that one and no release
@@ -68,7 +68,7 @@ enum Task {
     Bench(bench::Bench),
     /// Build the images of the services and of `meshctl`, as the charts expect them
     Image(image::Image),
-    /// Run the commands of docs/install.md and docs/install/ on a real one-node Kubernetes, in namespaces of its own
+    /// Run the commands of docs/install.md and docs/install/ on a real Kubernetes of up to four nodes, in namespaces of its own
     ///
     /// It needs root, cgroup v1 and micromamba.
     Cluster(cluster::Cluster),
@@ -143,7 +143,7 @@ fn run(task: Task) -> anyhow::Result<ExitCode> {
         Task::System => system().map(exit_code),
         Task::Oldest => suite::oldest::run().map(exit_code),
         Task::Promises => bench::promises().map(|()| ExitCode::SUCCESS),
-        Task::Tidy(tidy) => tidy.run().map(|()| ExitCode::SUCCESS),
+        Task::Tidy => tidy::run().map(|()| ExitCode::SUCCESS),
         Task::Routines(routines) => routines.run().map(|()| ExitCode::SUCCESS),
         Task::SqlxPrepare(prepare) => prepare.run().map(|()| ExitCode::SUCCESS),
         Task::Schemas(schemas) => schemas.run().map(|()| ExitCode::SUCCESS),

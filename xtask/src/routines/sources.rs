@@ -23,11 +23,6 @@ impl Source<'_> {
         Some(rest.split_once('(')?.0)
     }
 
-    /// The text between the dollar quotes, or the whole source if it has none.
-    pub(crate) fn body(&self) -> &str {
-        self.text.split("$$").nth(1).unwrap_or(&self.text).trim()
-    }
-
     pub(super) fn place(&self) -> String {
         format!("{}:{}", self.path, self.line)
     }

@@ -1,15 +1,13 @@
 //! Checks that the paths named by other rules exist, since moving one would silently disable its rule.
 
-use super::{Finding, arrows, sql, transactions};
+use super::{Finding, sql, transactions};
 use crate::tree::Tree;
 
 pub(super) fn check(tree: &Tree) -> Vec<Finding> {
-    let packages: Vec<&str> = arrows::MAY_USE.iter().map(|(folder, _)| *folder).chain(arrows::LIGHT).collect();
-    let rules: [(&str, &[&str]); 4] = [
+    let rules: [(&str, &[&str]); 3] = [
         ("transactions", &transactions::INSIDE),
         ("sql", &sql::CURSOR_FILES),
         ("sql", &[sql::SERVERS_OF_TESTS, sql::RUNTIME]),
-        ("arrows", &packages),
     ];
     rules.iter().flat_map(|(rule, paths)| missing(tree, rule, paths)).collect()
 }

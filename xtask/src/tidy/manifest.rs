@@ -1,12 +1,11 @@
 //! Checks that each dependency has a stated reason, is used, and has its features set only in the root manifest.
 
 use super::Finding;
-use super::metadata::{Graph, Package};
 use crate::tree::{self, Tree};
 
 const ROOT: &str = "Cargo.toml";
 
-pub(super) fn check(tree: &Tree, graph: &Graph) -> Vec<Finding> {
+pub(super) fn check(tree: &Tree, members: &[String]) -> Vec<Finding> {
     let shared = tree.files.get(ROOT).map(|text| shared(text)).unwrap_or_default();
     let mut findings = Vec::new();
     for entry in &shared {
@@ -24,14 +23,13 @@ pub(super) fn check(tree: &Tree, graph: &Graph) -> Vec<Finding> {
         }
     }
     // `shared-features` has no code: its dependencies exist only to select features.
-    for member in graph.members().filter(|member| member.name != "shared-features") {
-        findings.extend(check_member(tree, member, &shared));
+    for folder in members.iter().filter(|folder| *folder != "crates/shared-features") {
+        findings.extend(check_member(tree, folder, &shared));
     }
     findings
 }
 
-fn check_member(tree: &Tree, member: &Package, shared: &[Shared]) -> Vec<Finding> {
-    let folder = member.folder.as_deref().unwrap_or_default();
+fn check_member(tree: &Tree, folder: &str, shared: &[Shared]) -> Vec<Finding> {
     let path = format!("{folder}/{ROOT}");
     let Some(manifest) = tree.files.get(&path) else { return Vec::new() };
     // A test program may lie outside the folder of its package.
@@ -119,9 +117,7 @@ unused = \"1\" # nobody knows
 
     fn problems(member: &str, source: &str) -> Vec<String> {
         let tree = Tree::of([("Cargo.toml", WORKSPACE), ("a/Cargo.toml", member), ("a/src/lib.rs", source)]);
-        let package = Package { name: "a".to_owned(), folder: Some("a".to_owned()), ..Package::default() };
-        let graph = Graph([("a".to_owned(), package)].into());
-        check(&tree, &graph).iter().map(Finding::to_string).collect()
+        check(&tree, &["a".to_owned()]).iter().map(Finding::to_string).collect()
     }
 
     #[test]

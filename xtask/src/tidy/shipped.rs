@@ -1,76 +1,47 @@
-//! Checks that what users deploy carries neither the example shop nor the tools for development.
+//! Checks that a crate of events and the sidecar stay small. `deny.toml` says which package may name which, but cannot follow
+//! indirect dependencies.
 
 use std::collections::BTreeSet;
 
 use super::Finding;
-use super::metadata::{Graph, Package};
+use super::metadata::built_into;
 
-/// The server installers, and the crate that all commands of `meshctl` are built on.
-const NOT_IN_SIDECAR: [&str; 2] = ["testkit", "project"];
+const RUNTIME: &[&str] = &["tokio", "sqlx", "sqlx-core", "async-nats"];
 
-/// Only `meshctl`, of all in `crates/`, may name a package of the shop, and `xtask/tests/builds.rs` holds it to its tests.
-pub(super) fn check_shop(graph: &Graph) -> Vec<Finding> {
-    let is_of_shop = |package: &&Package| folder(package) == "events" || folder(package).starts_with("services/");
-    let shop: BTreeSet<String> = graph.members().filter(is_of_shop).map(|package| package.name.clone()).collect();
+/// Each package, with those that a build of it must not contain.
+const WITHOUT: [(&str, &[&str]); 6] = [
+    ("events", RUNTIME),
+    ("sagamesh-capture", RUNTIME),
+    ("sagamesh-contracts", RUNTIME),
+    ("sagamesh-envelope", RUNTIME),
+    ("sagamesh-protocol", RUNTIME),
+    ("sagamesh-sidecar", &["sagamesh-project", "sagamesh-testkit"]),
+];
+
+pub(super) fn check() -> anyhow::Result<Vec<Finding>> {
     let mut findings = Vec::new();
-    for package in graph.members().filter(|package| folder(package).starts_with("crates/") && package.name != "meshctl")
-    {
-        for name in package.declared.intersection(&shop) {
-            let problem = format!("`{name}` belongs to the shop: move the code that needs it to services/cli");
-            findings.push(Finding::new(&format!("{}/Cargo.toml", folder(package)), 0, problem));
-        }
+    for (package, unwanted) in WITHOUT {
+        findings.extend(found_in(package, &built_into(package)?, unwanted));
     }
-    findings
+    Ok(findings)
 }
 
-/// `built_in` names the packages that the program `sidecar` is made of.
-pub(super) fn check_sidecar(built_in: &BTreeSet<String>) -> Vec<Finding> {
+fn found_in(package: &str, built_in: &BTreeSet<String>, unwanted: &[&str]) -> Vec<Finding> {
     let finding = |name| {
-        let problem = format!(
-            "the sidecar must not bring {name} along: see `cargo tree -p sagamesh-sidecar -e normal -i {name}`"
-        );
-        Finding::new("crates/sidecar/Cargo.toml", 0, problem)
+        let problem =
+            format!("{package} must not bring {name} along: see `cargo tree -p {package} -e normal -i {name}`");
+        Finding::new("Cargo.toml", 0, problem)
     };
-    NOT_IN_SIDECAR.into_iter().filter(|name| built_in.contains(*name)).map(finding).collect()
-}
-
-fn folder(package: &Package) -> &str {
-    package.folder.as_deref().unwrap_or_default()
+    unwanted.iter().filter(|name| built_in.contains(**name)).map(finding).collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn names(names: &str) -> BTreeSet<String> {
-        names.split_whitespace().map(str::to_owned).collect()
-    }
-
     #[test]
-    fn no_crate_below_meshctl_may_declare_a_package_of_the_shop() {
-        let packages = [
-            ("events", "events", ""),
-            ("orders", "services/orders", "events"),
-            ("loyalty", "examples/loyalty", "events"),
-            ("meshctl", "crates/meshctl", "client events orders"),
-            ("client", "crates/client", "project"),
-            ("project", "crates/project", "orders serde"),
-            ("streams", "crates/deploy", "events"),
-        ];
-        let packages = packages.map(|(name, folder, declared)| {
-            let folder = Some(folder.to_owned());
-            (
-                name.to_owned(),
-                Package { name: name.to_owned(), folder, declared: names(declared), ..Package::default() },
-            )
-        });
-        let found: Vec<String> = check_shop(&Graph(packages.into())).into_iter().map(|finding| finding.path).collect();
-        assert_eq!(found, ["crates/project/Cargo.toml", "crates/deploy/Cargo.toml"]);
-    }
-
-    #[test]
-    fn testkit_in_the_sidecar_is_found() {
-        assert_eq!(check_sidecar(&names("sidecar mesh tokio")), []);
-        assert_eq!(check_sidecar(&names("sidecar mesh testkit")).len(), 1);
+    fn an_indirect_dependency_is_found() {
+        let built_in = built_into("sagamesh-sidecar").unwrap();
+        assert_eq!(found_in("sagamesh-sidecar", &built_in, &["sqlx-core", "sagamesh-testkit"]).len(), 1);
     }
 }

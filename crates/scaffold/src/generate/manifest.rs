@@ -18,8 +18,9 @@ pub(super) const PACKAGES: [(&str, &str); 3] =
     [("sagamesh-contracts", "contracts"), ("sagamesh", "mesh"), ("sagamesh-testkit", "testkit")];
 const THIRD_PARTY: [&str; 9] =
     ["anyhow", "axum", "schemars", "serde", "serde_json", "sqlx", "tokio", "tracing", "uuid"];
-/// The services' allocator. A project may not depend on it, and Cargo warns about a profile for an absent package.
-const ALLOCATOR: &str = "libmimalloc-sys";
+/// Packages whose profile a project does not get. It may not depend on the allocator, and Cargo warns about a profile for an absent
+/// package. The other is optimised only for our simulations.
+const NOT_COPIED: [&str; 2] = ["libmimalloc-sys", "sagamesh-ordering"];
 
 /// Whether this crate was compiled from a registry's package; see `build.rs`.
 const IS_PUBLISHED: bool = option_env!("SAGAMESH_PUBLISHED").is_some();
@@ -101,7 +102,13 @@ pub(super) fn third_party(name: &str) -> Option<String> {
 pub(super) fn of(project: &str, origin: &Origin) -> String {
     let mut ours: DocumentMut = OURS.parse().unwrap_or_default();
     let dependencies: Vec<String> = THIRD_PARTY.into_iter().filter_map(third_party).collect();
-    ours["profile"]["dev"]["package"][ALLOCATOR] = Item::None;
+    for package in NOT_COPIED {
+        ours["profile"]["dev"]["package"][package] = Item::None;
+    }
+    // The comment above the profiles is for our maintainers.
+    if let Some(dev) = ours["profile"]["dev"].as_table_mut() {
+        dev.decor_mut().clear();
+    }
     optimise_at_link_time(&mut ours);
     ours.retain(|table, _| table == "profile");
     let profile = ours.to_string();

@@ -183,7 +183,10 @@ fn a_project_names_the_mesh_by_git_and_has_our_features_and_profile() {
     let origin = Origin::choose(Some("ssh://git@example.org/mesh.git#0a1b")).unwrap();
     let theirs: toml::Table = manifest::of("travel", &origin).parse().unwrap();
     let mut ours: toml::Table = include_str!("../../embedded/workspace.toml").parse().unwrap();
-    ours["profile"]["dev"]["package"].as_table_mut().unwrap().remove("libmimalloc-sys");
+    for package in ["libmimalloc-sys", "sagamesh-ordering"] {
+        ours["profile"]["dev"]["package"].as_table_mut().unwrap().remove(package);
+    }
+    assert!(!manifest::of("travel", &origin).contains("checkout"), "a comment is for our maintainers");
     ours["profile"]["release"].as_table_mut().unwrap().insert("lto".to_owned(), "thin".into());
     assert_eq!(theirs["profile"], ours["profile"]);
     let dependencies = theirs["workspace"]["dependencies"].as_table().unwrap();

@@ -45,6 +45,14 @@ pub(super) fn convert(
     manifests.iter().chain(&sources).try_for_each(|(path, text)| draft.set_text(path, text))
 }
 
+/// `init` wrote a profile for our package `ordering`. Cargo would warn that no package has that name any more.
+pub(super) fn drop_profile_of_ordering(manifest: &mut DocumentMut) -> Option<Item> {
+    let profiles = manifest.get_mut("profile")?.as_table_like_mut()?;
+    let packages = profiles.get_mut("dev")?.as_table_like_mut()?.get_mut("package")?.as_table_like_mut()?;
+    let is_ours = packages.get("ordering")?.to_string().contains("# for its simulation");
+    if is_ours { packages.remove("ordering") } else { None }
+}
+
 fn rust_files(root: &Path) -> Vec<PathBuf> {
     let is_skipped = |name: &str| name.starts_with('.') || ["node_modules", "target", "vendor"].contains(&name);
     let entries = WalkDir::new(root).min_depth(1).sort_by_file_name().into_iter();

@@ -161,6 +161,9 @@ pub(super) fn upgrade(draft: &mut Draft<'_>, mesh: Option<&str>) -> anyhow::Resu
             ours.insert(dependency.key);
         }
     }
+    for (_, manifest) in &mut manifests {
+        crate_names::drop_profile_of_ordering(manifest);
+    }
     let manifests = Vec::from_iter(manifests.into_iter().map(|(path, manifest)| (path, manifest.to_string())));
     crate_names::convert(draft, manifests, &ours)
 }
