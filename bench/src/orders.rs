@@ -90,7 +90,9 @@ impl Client {
         body: &Value,
         drop_at: Option<Instant>,
     ) -> anyhow::Result<Exchange> {
-        let (begun, mut pause, mut exchange) = (Instant::now(), PAUSE_MIN, Exchange::default());
+        let begun = Instant::now();
+        let mut pause = PAUSE_MIN;
+        let mut exchange = Exchange::default();
         loop {
             let problem = match self.once(url, key, body).await? {
                 Answer::Accepted(body) => return Ok(Exchange { accepted: Some(body), ..exchange }),
@@ -117,7 +119,8 @@ impl Client {
     async fn once(&self, url: &str, key: &str, body: &Value) -> anyhow::Result<Answer> {
         let answered = async {
             let response = self.http.post(url).header("Idempotency-Key", key).json(body).send().await?;
-            let (status, has_retry_after) = (response.status(), response.headers().contains_key(RETRY_AFTER));
+            let status = response.status();
+            let has_retry_after = response.headers().contains_key(RETRY_AFTER);
             reqwest::Result::Ok((status, has_retry_after, response.bytes().await?))
         };
         let (status, has_retry_after, body) = match answered.await {

@@ -122,7 +122,8 @@ async fn consume(client: Client, count: usize) -> anyhow::Result<f64> {
     let stream = jetstream::new(client).get_stream(sagamesh::STREAM).await?;
     let config = pull::Config { durable_name: Some("bare".to_owned()), max_ack_pending: 1_000, ..Default::default() };
     let consumer = stream.create_consumer(config).await?;
-    let (mut messages, begun) = (consumer.stream().max_messages_per_batch(1_000).messages().await?, Instant::now());
+    let mut messages = consumer.stream().max_messages_per_batch(1_000).messages().await?;
+    let begun = Instant::now();
     for sequence in 1..=count as u64 {
         let message = messages.next().await.context("the consumer has ended")??;
         ensure!(message.info().is_ok_and(|info| info.stream_sequence == sequence), "message {sequence} is missing");

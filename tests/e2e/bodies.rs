@@ -44,7 +44,8 @@ fn every_body_is_rejected_with_a_reason_or_carried_out() -> Result<()> {
 
 async fn orders(shop: &Shop) -> Result<()> {
     let customer = shop.customer("EUR", 1_000_000_000).await?;
-    let (mug, pot) = (shop.stocked(1_000_000).await?, shop.stocked(1_000_000).await?);
+    let mug = shop.stocked(1_000_000).await?;
+    let pot = shop.stocked(1_000_000).await?;
     let line = |sku: &str| json!({ "sku": sku, "quantity": 1, "unit_price": 1_999 });
     let place = Operation {
         name: "place-order",
@@ -106,7 +107,8 @@ async fn accounts(shop: &Shop) -> Result<()> {
 }
 
 async fn stock(shop: &Shop) -> Result<()> {
-    let (counted, restocked) = (shop.stocked(5).await?, shop.stocked(5).await?);
+    let counted = shop.stocked(5).await?;
+    let restocked = shop.stocked(5).await?;
     let count = Operation {
         name: "count-stock",
         service: Service::Inventory,
@@ -140,7 +142,8 @@ fn number_in(sent: &Value, field: &str) -> Result<i64> {
 impl Operation {
     /// Sends every body. `record_effect` records the effect of an accepted body, so that the checker verifies it.
     async fn fuzz(&self, shop: &Shop, record_effect: impl Fn(&Value, &Reply) -> Result<()>) -> Result<()> {
-        let (mut accepted, mut refused) = (0, 0);
+        let mut accepted = 0;
+        let mut refused = 0;
         for body in self.bodies()? {
             let request = Request::new(self.service, self.method.clone(), &self.path).key(shop.next_key());
             let request = request.header("content-type", "application/json").body(body.clone());

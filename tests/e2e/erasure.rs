@@ -30,8 +30,8 @@ pub(crate) async fn meshctl(shop: &Shop, line: &str) -> Result<Ran> {
     let mut command = tokio::process::Command::new(env!("CARGO_BIN_EXE_meshctl-under-test"));
     command.args(line.split_whitespace()).arg("--json").env_clear().env("MESH_NATS_URL", shop.nats().url());
     let output = command.env("MESH_NATS_CREDS", shop.nats().creds_file("operator")?).output().await?;
-    let (json, errors) =
-        (serde_json::from_slice(&output.stdout).unwrap_or_default(), String::from_utf8(output.stderr)?);
+    let json = serde_json::from_slice(&output.stdout).unwrap_or_default();
+    let errors = String::from_utf8(output.stderr)?;
     Ok(Ran { code: output.status.code(), json, errors })
 }
 
@@ -43,7 +43,8 @@ async fn erase(shop: &Shop, code: i32, flags: &str) -> Result<Ran> {
 
 /// The tables of the schema `mesh`, and the streams, whose dump holds the value.
 async fn holders(shop: &Shop, value: Uuid) -> Result<BTreeSet<String>> {
-    let (value, mut holders) = (value.to_string(), BTreeSet::new());
+    let value = value.to_string();
+    let mut holders = BTreeSet::new();
     for service in Service::ALL {
         let mut database = PgConnection::connect(&shop.servers().superuser_url(service)).await?;
         sqlx::raw_sql("set bytea_output = escape").execute(&mut database).await?;
@@ -104,7 +105,8 @@ async fn recovery_finds_no_loss(shop: &Shop) -> Result<()> {
 fn an_erased_value_is_in_no_store_and_nothing_brings_it_back() -> Result<()> {
     run(async {
         let shop = shop("erase-value").separate_accounts().mailing(1).start().await?;
-        let (ann, bob) = (shop.customer("EUR", 1_000).await?, shop.customer("EUR", 1_000).await?);
+        let ann = shop.customer("EUR", 1_000).await?;
+        let bob = shop.customer("EUR", 1_000).await?;
         let sku = shop.stocked(10).await?;
         shop.ends(shop.place(bob, "EUR", &[(&sku, 1, 100)]).await?, End::Confirmed).await?;
         shop.quiet().await?;
@@ -113,7 +115,8 @@ fn an_erased_value_is_in_no_store_and_nothing_brings_it_back() -> Result<()> {
         shop.mails()?.refuse(Some(&format!("550 no mailbox {ann}")))?;
         let request = order_request(ann, "EUR", &[(&sku, 1, 100)]).key("the-order-of-ann");
         shop.ends(shop.accepted(&shop.settle(&request).await?)?, End::Confirmed).await?;
-        let (order, body) = (shop.stranger(), json!({ "reason": [ann] }).to_string());
+        let order = shop.stranger();
+        let body = json!({ "reason": [ann] }).to_string();
         shop.store(&Forged::event(order, "orders", "order_cancelled", 1, order, &body), "unreadable").await?;
         let publish =
             format!("select mesh.publish('orders.reminded.v1', 'member-{ann}', '{{\"to\": \"{ann}\"}}'::json)");
@@ -168,7 +171,8 @@ fn an_erased_value_is_in_no_store_and_nothing_brings_it_back() -> Result<()> {
 fn an_erasure_waits_for_open_flows_and_silent_services_and_survives_an_interruption() -> Result<()> {
     run(async {
         let shop = shop("erase-flow").start().await?;
-        let (ann, sku) = (shop.customer("EUR", 1_000).await?, shop.stocked(10).await?);
+        let ann = shop.customer("EUR", 1_000).await?;
+        let sku = shop.stocked(10).await?;
         shop.replica(Service::Inventory).down().await?;
         let order = shop.place(ann, "EUR", &[(&sku, 1, 100)]).await?;
         shop.wait_published(order, "payments.payment_processed.v1").await?;

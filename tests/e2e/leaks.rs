@@ -213,7 +213,8 @@ async fn metrics(dev: &Dev) -> Places {
 /// Every page that a viewer reaches by links, and the same path of the API.
 async fn pages_of_a_viewer(dev: &Dev) -> Places {
     let database = observer::database().await;
-    let (nats, creds) = (dev.record().nats.url, dev.observer().nats_creds);
+    let nats = dev.record().nats.url;
+    let creds = dev.observer().nats_creds;
     let (_process, operator) = observer::observe(&nats, Some(&creds), &database, &TOKENS).await;
     let viewer = operator.viewer();
     viewer.until("flows", |page| page["flows"].as_array().is_some_and(|flows| flows.len() >= SERVICES.len())).await;

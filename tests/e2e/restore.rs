@@ -71,7 +71,8 @@ fn open_orders_in_a_backup_end_as_before_instead_of_timing_out() -> Result<()> {
         let shop = shop("restore-orders").start().await?;
         let workload = Workload::prepare(&shop).await?;
         shop.end(&workload.place_each(&shop).await?).await?;
-        let (orders, payments) = (shop.replica(Service::Orders), shop.replica(Service::Payments));
+        let orders = shop.replica(Service::Orders);
+        let payments = shop.replica(Service::Payments);
         // Without payments no order ends, unless its customer cancels it.
         payments.down().await?;
         let mut placed = workload.place_each(&shop).await?;

@@ -37,7 +37,8 @@ fn a_killed_or_paused_cleanup_finishes_later_and_keeps_recent_rows() -> Result<(
 
 /// One request per service whose stored reply must survive the cleanup.
 async fn young(shop: &Shop) -> Result<[Request; 3]> {
-    let (customer, mug) = (shop.customer("EUR", 10_000).await?, shop.stocked(5).await?);
+    let customer = shop.customer("EUR", 10_000).await?;
+    let mug = shop.stocked(5).await?;
     let deposit = Request::new(Service::Payments, Method::POST, format!("/accounts/{customer}/deposits"));
     let restock = Request::new(Service::Inventory, Method::POST, format!("/stock/{mug}/restocks"));
     let requests = [
@@ -81,7 +82,8 @@ async fn killed(shop: &Shop, service: Service) -> Result<()> {
 }
 
 async fn paused(shop: &Shop, workload: &Workload, service: Service) -> Result<()> {
-    let (replica, servers) = (shop.replica(service), shop.servers());
+    let replica = shop.replica(service);
+    let servers = shop.servers();
     armed(shop, service, &[format!("{DELETE}={HIT}:stop")]).await?;
     replica.stopped().await?;
     let left = partly_removed(shop, service).await?;

@@ -91,8 +91,10 @@ fn has_projects(release: &Path) -> bool {
 
 /// Today's capture of an order holds the request that the release has recorded for it.
 async fn ensure_request_is_captured(shop: &Shop, reply: &str) -> Result<()> {
-    let (reply, folder) = (serde_json::from_str::<Value>(reply)?, sagamesh_testkit::scratch::dir("capture")?);
-    let (order_id, file) = (reply["order_id"].as_str().context("an order")?, folder.path().join("order.jsonl"));
+    let reply = serde_json::from_str::<Value>(reply)?;
+    let folder = sagamesh_testkit::scratch::dir("capture")?;
+    let order_id = reply["order_id"].as_str().context("an order")?;
+    let file = folder.path().join("order.jsonl");
     meshctl(shop, &["capture", order_id, "--output", &file.to_string_lossy()]).await?;
     let capture = fs::read_to_string(file)?;
     let is_request = |line: &str| line.contains("mesh.requests") && line.contains("/orders") && line.contains("1250");
@@ -165,9 +167,11 @@ async fn record(checkout: &Path, folder: &Path) -> Result<()> {
     let program = checkout.join("target/debug/shop-under-test").display().to_string().leak();
     let builder = Shop::builder(Bed { program, directory: env!("CARGO_TARGET_TMPDIR") }, "release");
     let shop = configured(builder).declared_in(checkout.join("nats")).start().await?;
-    let (workload, servers) = (Workload::prepare(&shop).await?, shop.servers());
+    let workload = Workload::prepare(&shop).await?;
+    let servers = shop.servers();
 
-    let (customer, sku) = (shop.customer("EUR", 10_000).await?, shop.stocked(10).await?);
+    let customer = shop.customer("EUR", 10_000).await?;
+    let sku = shop.stocked(10).await?;
     let reply = shop.settle(&keyed_order(customer, &sku)).await?;
     let confirmed = shop.accepted(&reply)?;
     shop.ends(confirmed, End::Confirmed).await?;

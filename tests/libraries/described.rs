@@ -136,7 +136,8 @@ async fn a_type_that_cannot_work_is_refused_where_it_is_new_and_gets_a_warning_w
     let problem = |field: &str| json!([{ "field": field, "detail": "changes: use a codec" }]);
     let of_saga = |name: &str| json!([{ "of": format!("sagas.{name}"), "field": "fee", "detail": "grows" }]);
     let mut code = orders(&zod());
-    (code["events"][0]["problems"], code["problems"]) = (problem("lines[0].title"), of_saga("order"));
+    code["events"][0]["problems"] = problem("lines[0].title");
+    code["problems"] = of_saga("order");
     describe(&project, "orders", "true", &code);
     let warned = project.expect(0, "sync").await.err;
     assert!(warned.contains("orders.order_placed.v1: `lines[0].title` changes: use a codec"), "{warned}");
@@ -146,7 +147,8 @@ async fn a_type_that_cannot_work_is_refused_where_it_is_new_and_gets_a_warning_w
 
     let event = &mut code["events"][0];
     event["schema"]["properties"]["tip"] = json!({ "description": "In cents.", "type": "integer" });
-    (event["revision"], event["problems"]) = (json!(2), problem("tip"));
+    event["revision"] = json!(2);
+    event["problems"] = problem("tip");
     code["problems"] = of_saga("bill");
     describe(&project, "orders", "true", &code);
     let refusal = project.expect(2, "sync").await.err;

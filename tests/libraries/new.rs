@@ -64,7 +64,8 @@ async fn the_library_is_one_ordinary_package_with_the_same_bytes_every_time() {
     assert!(project.read("typescript/package.json").contains(&format!("\"file:vendor/sagamesh-{VERSION}.tgz\"")));
     let package = library::unpack(&project.root.join("typescript")).join("sagamesh");
     let read = |folder: &Path| fs::read_to_string(folder.join("package.json")).unwrap().parse::<Value>().unwrap();
-    let (source, packed) = (read(&checkout("libraries/typescript")), read(&package));
+    let source = read(&checkout("libraries/typescript"));
+    let packed = read(&package);
     assert!(packed["devDependencies"].is_null() && packed["peerDependencies"] == source["peerDependencies"]);
     for entry_point in source["exports"].as_object().unwrap().keys() {
         for condition in ["require", "default"] {

@@ -32,7 +32,8 @@ async fn the_observers_nats_user_is_optional_and_checked_if_present() {
     let project = project();
     let permissions =
         async |flags: &[&str], code| meshctl(project.meshctl("nats permissions").args(flags), &[code]).await;
-    let (without, mut with) = (permissions(&[], 0).await, permissions(&["--observer"], 0).await);
+    let without = permissions(&[], 0).await;
+    let mut with = permissions(&["--observer"], 0).await;
     let (observer, others) = with["users"].as_array().unwrap().split_last().unwrap();
     assert_eq!((&observer["name"], &json!(others)), (&json!(OBSERVER), &without["users"]));
     let file = project.root.join("nats/users.json");

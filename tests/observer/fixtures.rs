@@ -68,7 +68,8 @@ impl Bare {
 
     /// Publishes the events, and returns the stream sequence of the last one.
     pub(crate) async fn publish(&self, events: impl IntoIterator<Item = Event>) -> u64 {
-        let (stream, mut last) = (jetstream::new(self.nats.admin().await.unwrap()), 0);
+        let stream = jetstream::new(self.nats.admin().await.unwrap());
+        let mut last = 0;
         for some in Vec::from_iter(events).chunks(100) {
             let mut acks = Vec::new();
             for event in some {
@@ -133,7 +134,8 @@ impl Event {
     }
 
     pub(crate) async fn publish(&self, client: &async_nats::Client) -> u64 {
-        let ((subject, headers), stream) = (self.message(), jetstream::new(client.clone()));
+        let (subject, headers) = self.message();
+        let stream = jetstream::new(client.clone());
         stream
             .publish_with_headers(subject, headers, self.body.to_string().into())
             .await

@@ -47,7 +47,8 @@ fn outcome(row: &Value) -> Value {
 
 #[tokio::test]
 async fn a_long_flows_state_covers_all_events_and_its_timeline_is_paged() {
-    let (mesh, mut events) = (Bare::start().await, open_order());
+    let mesh = Bare::start().await;
+    let mut events = open_order();
     let (_process, api) = mesh.observe(&TOKENS).await;
     api.has_read(mesh.publish(events.clone()).await).await;
     let open = api.get(&format!("flows/{KEY}")).await;
@@ -96,7 +97,8 @@ async fn a_long_flows_state_covers_all_events_and_its_timeline_is_paged() {
 async fn a_dual_published_event_shows_its_newest_body_also_from_the_next_page(mesh: &Bare, api: &Api) {
     let older = Event::created("dual", 0);
     let mut newer = Event { body: json!({ "channel": "kiosk" }), ..older.clone() };
-    (newer.metadata.id, newer.metadata.occurrence_id) = (Uuid::from_u128(2), Some(older.metadata.id));
+    newer.metadata.id = Uuid::from_u128(2);
+    newer.metadata.occurrence_id = Some(older.metadata.id);
     newer.metadata.event_type.major = 2;
     api.has_read(mesh.publish([older, newer]).await).await;
     for limit in [1, 2] {
@@ -147,8 +149,8 @@ async fn a_recurring_flow_is_judged_by_its_latest_round() {
     let mut events = Vec::new();
     for (name, hops) in round.into_iter().cycle().take(1_100) {
         let mut event = Event::new(KEY, name, 40);
-        (event.metadata.hops, event.metadata.causation_id) =
-            (hops, Some(std::mem::replace(&mut cause, event.metadata.id)));
+        event.metadata.hops = hops;
+        event.metadata.causation_id = Some(std::mem::replace(&mut cause, event.metadata.id));
         event.metadata.extensions.extend((hops == 1).then(scheduled));
         events.push(event);
     }
@@ -188,7 +190,8 @@ fn random_messages(random: &mut fastrand::Rng) -> Vec<RecordedEvent> {
         if random.u8(..6) == 0 {
             event.metadata.occurrence_id = Some(Uuid::from_u128(u128::from(number) << 8));
             events.push(event.clone());
-            (event.metadata.id, event.metadata.event_type.major) = (Uuid::from_u128(u128::from(number) << 16), 2);
+            event.metadata.id = Uuid::from_u128(u128::from(number) << 16);
+            event.metadata.event_type.major = 2;
         }
         events.push(event);
         if random.u8(..5) == 0 {
@@ -209,7 +212,8 @@ fn random_messages(random: &mut fastrand::Rng) -> Vec<RecordedEvent> {
 fn an_outline_agrees_with_the_timeline_of_all_messages() {
     let declared: Vec<sagamesh_contracts::flow::Flow> =
         serde_json::from_slice(&std::fs::read(checkout("events/flows.json")).unwrap()).unwrap();
-    let (kinds, flow_id) = (Kinds::new(&[], &declared, BTreeSet::new()), ids::flow(KEY));
+    let kinds = Kinds::new(&[], &declared, BTreeSet::new());
+    let flow_id = ids::flow(KEY);
     let now: Timestamp = Event::created(KEY, 0).metadata.time;
     let essence = |mut flow: Timeline| {
         flow.anomalies.sort();
@@ -218,7 +222,9 @@ fn an_outline_agrees_with_the_timeline_of_all_messages() {
     };
     for seed in 0..300 {
         let mut random = fastrand::Rng::with_seed(seed);
-        let (messages, mut outline, mut added) = (random_messages(&mut random), Outline::default(), 0);
+        let messages = random_messages(&mut random);
+        let mut outline = Outline::default();
+        let mut added = 0;
         for chunk in messages.chunks(random.usize(1..8)) {
             outline.add(&messages[..added], chunk);
             outline = serde_json::from_value(serde_json::to_value(&outline).unwrap()).unwrap();

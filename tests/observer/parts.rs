@@ -12,7 +12,8 @@ const KEY: &str = "basket";
 
 /// A mesh in which each declined payment is a part, which `orders` answers with a cancellation.
 async fn mesh() -> Bare {
-    let (mesh, project) = (Bare::start().await, project());
+    let mesh = Bare::start().await;
+    let project = project();
     let step = |after, expect| json!({ "after": after, "expect": [expect], "within_seconds": 30, "owner": "orders" });
     let steps = [step("payments.payment_declined", "orders.order_cancelled")];
     let flows = json!([{ "name": "order", "entry": "orders.order_created", "terminal": ["orders.order_confirmed"], "steps": steps }]);
@@ -27,7 +28,8 @@ fn key(part: u128) -> String {
 
 fn asked(part: u128, entry: &Event) -> Event {
     let mut event = Event::new(KEY, "payments.payment_declined", 32);
-    (event.metadata.key, event.metadata.causation_id) = (key(part), Some(entry.metadata.id));
+    event.metadata.key = key(part);
+    event.metadata.causation_id = Some(entry.metadata.id);
     let amount = json!({ "minor": 1999, "scale": 2, "currency": "EUR" });
     event.body =
         json!({ "order_id": key(part), "customer_id": CUSTOMER, "amount": amount, "reason": "insufficient_funds" });
@@ -37,7 +39,8 @@ fn asked(part: u128, entry: &Event) -> Event {
 /// It has no cause, so only its key tells its part.
 fn answer(part: u128) -> Event {
     let mut event = Event::new(KEY, "orders.order_cancelled", 31);
-    (event.metadata.key, event.body) = (key(part), json!({}));
+    event.metadata.key = key(part);
+    event.body = json!({});
     event
 }
 
@@ -47,7 +50,8 @@ async fn printed(mesh: &Bare, arguments: &[&str], expected: &str) -> (i32, Strin
 
 #[tokio::test]
 async fn one_dead_letter_among_fifty_parts_is_named_and_outlasts_the_end_of_its_flow() {
-    let (mesh, service) = (mesh().await, || orders::service(orders::Settings::default()));
+    let mesh = mesh().await;
+    let service = || orders::service(orders::Settings::default());
     let database = sagamesh_testkit::database("orders", |url: String| async move { migrate(&service(), &url).await })
         .await
         .unwrap();

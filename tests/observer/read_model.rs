@@ -137,7 +137,8 @@ async fn a_restored_stream_is_noticed_even_when_it_has_grown_past_the_checkpoint
 
 #[tokio::test]
 async fn finished_flows_expire_and_the_others_follow_changed_declarations() {
-    let (mesh, day) = (Bare::start().await, 86_400);
+    let mesh = Bare::start().await;
+    let day = 86_400;
     mesh.publish([Event::completed("old", 2 * day), Event::completed("recent", 60)].concat()).await;
     let last = mesh.publish([Event::created("open", 2 * day)]).await;
     // Two observers on one database, as during a rolling deployment.

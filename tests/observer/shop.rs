@@ -83,7 +83,8 @@ impl Shop {
                 return Err(format!("`flows list` has {states:?}"));
             }
             for api in observers {
-                let (shown, summary) = (api.flows("limit=25").await, api.get("summary").await);
+                let shown = api.flows("limit=25").await;
+                let summary = api.get("summary").await;
                 let mut counts = summary["states"].as_array().unwrap().iter();
                 let is_counted = counts.all(|it| it["count"] == count(it["state"].as_str().unwrap()));
                 if !is_counted || rows(&shown, "event_count") != rows(listed, "facts") {
@@ -216,7 +217,8 @@ async fn a_dead_letter_is_redriven_and_discarded(shop: &Shop, api: &Api) {
 }
 
 async fn a_pause_is_the_cause_of_a_flow_until_it_is_resumed(shop: &Shop, api: &Api) {
-    let (path, page) = ("subscribers/payments/charge-customer", "/services/payments/charge-customer");
+    let path = "subscribers/payments/charge-customer";
+    let page = "/services/payments/charge-customer";
     let pause = json!({ "paused": true, "reason": "<b>audit</b>" });
     assert_eq!(api.viewer().post(path, &pause).await.0, 403);
     assert_eq!(api.post(path, &json!({ "paused": true })).await.0, 400);

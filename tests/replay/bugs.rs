@@ -9,7 +9,8 @@ const THE_REFUND: &str = "service payments, subscriber refund-failed-order, even
 
 #[tokio::test]
 async fn a_wrong_amount_is_reported_first_with_all_services_or_one() {
-    let (project, file) = (project::with_bug("wrong-refund"), flow("out_of_stock"));
+    let project = project::with_bug("wrong-refund");
+    let file = flow("out_of_stock");
     let printed = project.expect(1, &["replay", &file]).await.printed();
     let first: Vec<&str> = printed.lines().take(3).collect();
     assert!(first[0].ends_with(&format!("{THE_REFUND}, field data.amount.minor")), "{printed}");
@@ -35,7 +36,8 @@ async fn a_missing_refund_is_reported_before_its_consequences() {
 
 #[tokio::test]
 async fn reordering_finds_an_order_dependency_and_its_seed_reproduces_it() {
-    let (project, file) = (project::with_bug("no-tombstone"), flow("cancelled_in_flight"));
+    let project = project::with_bug("no-tombstone");
+    let file = flow("cancelled_in_flight");
     project.expect(0, &["replay", &file, "--service", "payments"]).await;
     // The first seed gives an order that passes.
     let report = project.json(1, &["replay", &file, "--mutate", "reorder", "--seed", "1", "--times", "2"]).await;
@@ -63,7 +65,8 @@ async fn a_mutated_run_with_a_dead_letter_fails_and_shows_its_duplicates_and_its
 
 #[tokio::test]
 async fn a_build_that_publishes_the_same_events_and_writes_other_rows_shows_against_another() {
-    let (released, file) = (project::shop(), flow("out_of_stock"));
+    let released = project::shop();
+    let file = flow("out_of_stock");
     let against = ["replay", &file, "--against", &released.path("")];
     let printed = project::with_bug("lost-amount").expect(1, &against).await.printed();
     assert!(printed.contains("the same; flows: 1") && printed.contains("1 of 1"), "{printed}");

@@ -33,7 +33,8 @@ fn joined(files: &[String]) -> String {
 
 #[tokio::test]
 async fn every_capture_replays_identically_and_matches_the_contracts() {
-    let (project, files) = (project::shop(), all());
+    let project = project::shop();
+    let files = all();
     assert!(files.len() >= 10, "{files:?}");
     project.write("all.jsonl", &joined(&files));
     let printed = project.expect(0, "replay all.jsonl").await.printed();
@@ -44,7 +45,8 @@ async fn every_capture_replays_identically_and_matches_the_contracts() {
 
 #[tokio::test]
 async fn a_race_replays_deterministically_in_the_captured_order() {
-    let (project, file) = (project::shop(), flow("cancelled_before_confirmation"));
+    let project = project::shop();
+    let file = flow("cancelled_before_confirmation");
     let printed = project.expect(0, &["replay", &file, "--times", "2"]).await.printed();
     assert!(printed.ends_with("the same in 2 of 2 runs; only events were compared\n"), "{printed}");
 
@@ -61,7 +63,8 @@ async fn a_race_replays_deterministically_in_the_captured_order() {
 
 #[tokio::test]
 async fn the_shop_passes_under_duplicates_reordering_and_crashes() {
-    let (race, failure) = (flow("cancelled_in_flight"), flow("out_of_stock"));
+    let race = flow("cancelled_in_flight");
+    let failure = flow("out_of_stock");
     let mutated = ["replay", &race, &failure, "--mutate", "duplicate,reorder,crash", "--seed", "7"];
     let printed = project::shop().expect(0, &mutated).await.printed();
     assert_eq!(printed.matches("1 of 1 mutated runs ended well").count(), 2);
@@ -105,14 +108,16 @@ fn cloud_events(file: &str) -> Value {
 
 #[tokio::test]
 async fn a_plain_log_reports_missing_state_and_passes_with_load() {
-    let (project, events) = (project::shop(), cloud_events(&flow("out_of_stock")));
+    let project = project::shop();
+    let events = cloud_events(&flow("out_of_stock"));
     project.write("log.json", &format!("\u{feff}{events:#}").replace('\n', "\r\n"));
     let printed = project.expect(4, "replay log.json").await.printed();
     assert!(printed.contains("cannot tell") && printed.contains("the table event_store, which payments"), "{printed}");
 
     let money = |minor| json!({ "minor": minor, "currency": "EUR", "scale": 2 });
     let stream = format!("account-{}", events[0]["data"]["customer_id"].as_str().unwrap());
-    let (opened, deposited) = (json!({ "balance": money(0) }), json!({ "amount": money(5_000) }));
+    let opened = json!({ "balance": money(0) });
+    let deposited = json!({ "amount": money(5_000) });
     let rows = format!("{stream}\t1\topened\t{opened}\n{stream}\t2\tdeposited\t{deposited}\n");
     project.write(
         "payments.sql",

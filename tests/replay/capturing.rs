@@ -155,7 +155,8 @@ impl Mesh {
 
     /// Publishes an order with a total of zero, which the HTTP API would refuse and payments rejects.
     async fn free_order(&self) -> Uuid {
-        let (order_id, total) = (Uuid::from_u128(0xf4ee), Money::new(0, Currency::parse("EUR").unwrap()).unwrap());
+        let order_id = Uuid::from_u128(0xf4ee);
+        let total = Money::new(0, Currency::parse("EUR").unwrap()).unwrap();
         let lines = vec![OrderLine { sku: Sku::parse(PLENTY).unwrap(), quantity: 1, unit_price: total }];
         let created = OrderCreated { order_id, customer_id: RICH, total, lines };
         let raw = sagamesh::testing::message(&created, Uuid::from_u128(0xf4ee1)).unwrap();
@@ -263,7 +264,8 @@ async fn all_replay_with_their_ids(project: &Project, flows: &[(&str, Uuid)], fi
         let headers: Value = lines(file, "event").iter().map(|it| it["headers"].clone()).collect();
         let mut all = report["files"][0]["flows"].as_array().unwrap().iter();
         let replayed = &all.find(|flow| flow["flow_id"] == headers[0]["ce-correlationid"]).unwrap()["replayed"];
-        let (mut captured, mut ids) = (each(&headers, "ce-id"), each(replayed, "id"));
+        let mut captured = each(&headers, "ce-id");
+        let mut ids = each(replayed, "id");
         captured.sort();
         ids.sort();
         assert_eq!(ids, captured, "{file}");

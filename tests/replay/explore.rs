@@ -167,7 +167,8 @@ async fn a_check_in_sql_finds_a_refund_that_the_ledger_lacks() {
 
 #[tokio::test]
 async fn a_wrong_or_misplaced_check_is_refused_by_name() {
-    let (project, file) = (with_check(project::shop(), "select from ledger"), flow("confirmed"));
+    let project = with_check(project::shop(), "select from ledger");
+    let file = flow("confirmed");
     project
         .expect(2, &["explore", &file])
         .await

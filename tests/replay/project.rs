@@ -16,7 +16,9 @@ pub(crate) fn flow(name: &str) -> String {
 
 /// A project in a temporary folder, whose programs are already built.
 pub(crate) fn of_services(contracts: &str, nats: &str, services: &str) -> Project {
-    let (project, contracts, nats) = (Project::new("shop"), checkout(contracts), checkout(nats));
+    let project = Project::new("shop");
+    let contracts = checkout(contracts);
+    let nats = checkout(nats);
     let text = format!("[project]\nname = \"shop\"\ncontracts = {contracts:?}\nnats = {nats:?}\n{services}");
     project.write("mesh.toml", &text);
     // Most of these projects run only some of the services, so some checks are skipped.

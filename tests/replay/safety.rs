@@ -20,7 +20,8 @@ pub(crate) fn signal(signal: &str, pid: u32) {
 async fn a_replay_connects_to_no_address_from_the_environment_or_project() {
     let outside = TcpListener::bind("127.0.0.1:0").unwrap();
     outside.set_nonblocking(true).unwrap();
-    let (project, address) = (project::shop(), outside.local_addr().unwrap());
+    let project = project::shop();
+    let address = outside.local_addr().unwrap();
     let smtp = format!("NOTIFICATIONS_SMTP_URL = \"smtp://{address}\"\nNOTIFICATIONS_FROM");
     project.replace("mesh.toml", "NOTIFICATIONS_FROM", &smtp);
 
@@ -52,8 +53,10 @@ fn mock() -> (TcpListener, u16) {
 
 #[tokio::test]
 async fn a_service_reaches_only_the_mocks_of_replay_env_unless_the_user_agrees() {
-    let ((provider, in_code), (stand_in, named)) = (mock(), mock());
-    let (project, file) = (project::loyalty(), flow("out_of_stock"));
+    let (provider, in_code) = mock();
+    let (stand_in, named) = mock();
+    let project = project::loyalty();
+    let file = flow("out_of_stock");
     let calls = format!(r#"for port in {in_code} {named}; do (: > /dev/tcp/127.0.0.1/$port); done; exec "$@""#);
     let command = format!(
         "replay_env = {{ BANK_URL = 'http://127.0.0.1:{named}' }}\ncommand = ['bash', '-c', '{calls}', 'bash', "
@@ -89,7 +92,8 @@ async fn a_service_reaches_only_the_mocks_of_replay_env_unless_the_user_agrees()
 
 #[tokio::test]
 async fn ctrl_c_ends_a_replay_that_is_still_reading_its_file() {
-    let (project, (reader, mut log)) = (project::loyalty(), std::io::pipe().unwrap());
+    let project = project::loyalty();
+    let (reader, mut log) = std::io::pipe().unwrap();
     let mut replay = project.meshctl(&["replay", "--dry", "/dev/stdin"]).stdin(reader).spawn().unwrap();
     // This is more than a pipe holds, so the replay has begun to read when it returns. The log never ends.
     log.write_all(format!("{{\"id\":\"{}\"}}\n", "a".repeat(100)).repeat(20_000).as_bytes()).unwrap();
@@ -111,12 +115,14 @@ fn descendants(pid: u32) -> Vec<u32> {
 
 #[tokio::test]
 async fn a_kept_sandbox_can_be_inspected_and_a_kill_leaves_nothing_behind() {
-    let (project, file) = (project::loyalty(), flow("out_of_stock"));
+    let project = project::loyalty();
+    let file = flow("out_of_stock");
     let mut replay =
         project.meshctl(&["replay", &file, "--keep", "--json"]).into_std().stdout(Stdio::piped()).spawn().unwrap();
     let mut printed = serde_json::Deserializer::from_reader(replay.stdout.take().unwrap()).into_iter::<Value>();
     let report = printed.next().unwrap().unwrap();
-    let (sandbox, flow_id) = (&report["sandbox"], report["files"][0]["flows"][0]["flow_id"].as_str().unwrap());
+    let sandbox = &report["sandbox"];
+    let flow_id = report["files"][0]["flows"][0]["flow_id"].as_str().unwrap();
     let state = sandbox["state_dir"].as_str().unwrap();
 
     let timeline = project.run(&["flows", "show", flow_id, "--json", "--state-dir", state]).await;

@@ -13,7 +13,8 @@ fn project() -> Project {
 
 #[tokio::test]
 async fn an_invalid_file_exits_with_2_and_is_not_modified() {
-    let (project, good) = (project(), fs::read_to_string(flow("confirmed")).unwrap());
+    let project = project();
+    let good = fs::read_to_string(flow("confirmed")).unwrap();
     let last = good.lines().count();
     let confirmed = 1 + good.lines().position(|line| line.contains("evt.orders.order_confirmed")).unwrap();
     let cases = [

@@ -39,7 +39,8 @@ fn check_page(service: &str, page: &str) {
     for (name, on, emits) in actions.chain(reactions) {
         let row = page.lines().find(|line| line.starts_with('|') && line.contains(&format!("(`{name}`)")));
         let cells: Vec<&str> = row.unwrap_or_else(|| panic!("no row for {name}")).split('|').collect();
-        let (consumed, documented) = (code_words(cells[1]), code_words(cells[3]));
+        let consumed = code_words(cells[1]);
+        let documented = code_words(cells[3]);
         assert!(on.is_none_or(|event| consumed.contains(&rust_name(event).as_str())), "{name}: {consumed:?}");
         let emits: BTreeSet<String> = emits.iter().map(|event| rust_name(event)).collect();
         assert!(

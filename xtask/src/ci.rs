@@ -50,7 +50,8 @@ pub(crate) struct Ci {
 
 /// Runs the steps until one fails, then both tiers of tests, and then the pre-release checks. Returns whether the tests passed.
 pub(crate) fn run(arguments: &Ci) -> anyhow::Result<bool> {
-    let (build_lints, since) = (arguments.build_lints, arguments.since.as_deref());
+    let build_lints = arguments.build_lints;
+    let since = arguments.since.as_deref();
     let deadline = arguments.checks_within.map(|seconds| Instant::now() + Duration::from_secs(seconds));
     steps::run(STEPS)?;
     lint(build_lints)?;
@@ -60,7 +61,8 @@ pub(crate) fn run(arguments: &Ci) -> anyhow::Result<bool> {
         Some(base) => println!("\n== not run, as only Markdown has changed since {base}: cargo xtask system"),
         None => reports.push(suite::system()?),
     }
-    let (report, took) = (reports.into_iter().sum::<Report>(), begun.elapsed());
+    let report = reports.into_iter().sum::<Report>();
+    let took = begun.elapsed();
     if report.has_passed() {
         pre_release::run_touched(since, deadline)?;
     }

@@ -71,7 +71,8 @@ struct Tools {
 impl Cluster {
     pub(crate) fn run(&self) -> anyhow::Result<()> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-        let (state, logs) = (tree::target().join("cluster/state"), tree::target().join("cluster/logs"));
+        let state = tree::target().join("cluster/state");
+        let logs = tree::target().join("cluster/logs");
         if self.inside {
             return runtime.block_on(self.run_inside(&state, &logs));
         }
@@ -109,7 +110,8 @@ impl Cluster {
     async fn run_outside(&self, tools: &Tools, state: &Path) -> anyhow::Result<()> {
         // The SMTP server installs its libraries on first start, and the namespaces have no network access.
         drop(sagamesh_testkit::Smtp::start().await?);
-        let (mut interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
+        let mut interrupt = signal(SignalKind::interrupt())?;
+        let mut terminate = signal(SignalKind::terminate())?;
         let settings = Settings::read();
         let cgroups = Cgroups::create()?;
         let mut inside = host::isolated(&cgroups, &tools.kubernetes.debian, state);

@@ -91,7 +91,8 @@ pub(crate) fn stage_data(prefix: &Path) -> anyhow::Result<()> {
 pub(crate) fn copy_sources(into: &Path) -> anyhow::Result<()> {
     let root = tree::root();
     for path in &tree::tracked()? {
-        let (from, to) = (root.join(path), with_folder(into.join(path))?);
+        let from = root.join(path);
+        let to = with_folder(into.join(path))?;
         let copied = match fs::read_link(&from) {
             Ok(target) => std::os::unix::fs::symlink(target, to),
             Err(_) => fs::copy(&from, to).map(drop),

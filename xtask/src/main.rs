@@ -68,7 +68,7 @@ enum Task {
     Bench(bench::Bench),
     /// Build the images of the services and of `meshctl`, as the charts expect them
     Image(image::Image),
-    /// Run the commands of docs/install.md and docs/install/ on a real Kubernetes of up to four nodes, in namespaces of its own
+    /// Run the commands of docs/install.md and docs/install/ on a real Kubernetes, in namespaces of its own
     ///
     /// It needs root, cgroup v1 and micromamba.
     Cluster(cluster::Cluster),

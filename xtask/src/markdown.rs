@@ -32,7 +32,8 @@ impl Page {
         let (events, spans): (Vec<_>, Vec<_>) = parser.into_offset_iter().unzip();
         let mut header = String::new();
         for (index, event) in events.iter().enumerate() {
-            let (line, rest) = (line_of(&spans[index]), &events[index..]);
+            let line = line_of(&spans[index]);
+            let rest = &events[index..];
             match event {
                 // A link with an id is checked at its definition.
                 Event::Start(Tag::Link { dest_url, id, .. } | Tag::Image { dest_url, id, .. }) if id.is_empty() => {

@@ -33,7 +33,8 @@ impl Release {
             image::require_compilers()?;
         }
         pre_release::run_all()?;
-        let (out, scratch) = (emptied(folder())?, sagamesh_testkit::scratch::dir("release")?);
+        let out = emptied(folder())?;
+        let scratch = sagamesh_testkit::scratch::dir("release")?;
         let staging = scratch.path();
         let pack = |name: &str| dist::pack(staging, name, &out, self.debug);
 

@@ -48,7 +48,8 @@ impl Routines {
     }
 
     async fn write(&self) -> anyhow::Result<()> {
-        let (tree, released) = (Tree::read()?, last_released()?);
+        let tree = Tree::read()?;
+        let released = last_released()?;
         let mut migrator = migrator(&tree::root()).await?;
         let version = take_version(&mut migrator, &self.name, released);
 

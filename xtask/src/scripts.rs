@@ -53,7 +53,8 @@ pub(crate) fn check() -> anyhow::Result<()> {
     if copies.exists() {
         fs::remove_dir_all(&copies).with_context(|| format!("cannot remove {}", copies.display()))?;
     }
-    let (tree, runtime) = (Tree::read()?, tokio::runtime::Builder::new_current_thread().build()?);
+    let tree = Tree::read()?;
+    let runtime = tokio::runtime::Builder::new_current_thread().build()?;
     for package in PACKAGES.into_iter().chain([TYPESCRIPT_APP, PYTHON_APP, LINT, TYPESCRIPT_LIBRARY]) {
         copy(&tree, package, &copies)?;
     }
@@ -65,7 +66,8 @@ pub(crate) fn check() -> anyhow::Result<()> {
 fn python(runtime: &Runtime, copies: &Path) -> anyhow::Result<()> {
     let read = |file: &str| fs::read_to_string(tree::root().join(file)).with_context(|| format!("cannot read {file}"));
     let install = |requirements: &str| runtime.block_on(install::python_packages(requirements));
-    let (tools, app) = (install(&read(&format!("{LINT}/requirements.txt"))?)?, copies.join(PYTHON_APP));
+    let tools = install(&read(&format!("{LINT}/requirements.txt"))?)?;
+    let app = copies.join(PYTHON_APP);
     let of_app = install(
         &(read(&format!("{PYTHON_APP}/requirements.txt"))? + &read(&format!("{PYTHON_APP}/requirements-dev.txt"))?),
     )?;
@@ -114,7 +116,9 @@ fn javascript(runtime: &Runtime, tree: &Tree, copies: &Path) -> anyhow::Result<(
 
 /// Checks the library with its tests, and the programs of the benchmarks and of the chaos suite as some of those.
 fn typescript_library(runtime: &Runtime, tree: &Tree, copies: &Path) -> anyhow::Result<()> {
-    let (node, folder, lint) = (runtime.block_on(install::node())?, copies.join(TYPESCRIPT_LIBRARY), copies.join(LINT));
+    let node = runtime.block_on(install::node())?;
+    let folder = copies.join(TYPESCRIPT_LIBRARY);
+    let lint = copies.join(LINT);
     copy(tree, BENCH_IN_TYPESCRIPT, &folder.join("tests/sagas"))?;
     copy(tree, CHAOS_SHOPS, &folder)?;
     link_dependencies(runtime, tree, TYPESCRIPT_LIBRARY, &folder)?;

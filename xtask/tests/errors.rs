@@ -164,7 +164,8 @@ fn same(what: &str, code: &BTreeSet<String>, page: &BTreeSet<String>) {
 
 /// A format string as the page shows it, with `…` for each placeholder.
 fn shown(format: &str) -> String {
-    let (mut text, mut rest) = (String::new(), format);
+    let mut text = String::new();
+    let mut rest = format;
     while let Some(start) = rest.find('{') {
         let end = start + rest[start..].find('}').unwrap_or(rest.len() - start - 1);
         let value = if &rest[start..=end] == "{STREAM}" { "EVT" } else { "…" };

@@ -36,7 +36,8 @@ impl Operation for Place {
 
     async fn execute(&self, tx: &mut Tx, (): (), order: NewOrder) -> Result<Reply, Problem> {
         let NewOrder { customer_id, currency, lines: [line] } = order;
-        let (order_id, total) = (tx.derive_id("order"), u32::from(line.quantity) * u32::from(line.unit_price));
+        let order_id = tx.derive_id("order");
+        let total = u32::from(line.quantity) * u32::from(line.unit_price);
         if *DEFERS {
             let place = tx.defer(PLACE).bind(order_id).bind(customer_id).bind(currency);
             place.bind(i64::from(total)).bind(Json([&line])).await?;

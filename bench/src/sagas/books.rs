@@ -26,8 +26,8 @@ impl Books {
             sqlx::query_as("select count(*), count(*) filter (where status = 'confirmed') from orders")
                 .fetch_one(&mut databases.connect("orders").await?)
                 .await?;
-        let (mut payments, mut inventory) =
-            (databases.connect("payments").await?, databases.connect("inventory").await?);
+        let mut payments = databases.connect("payments").await?;
+        let mut inventory = databases.connect("inventory").await?;
         let balances: Vec<(String, i64)> =
             sqlx::query_as("select customer_id::text, balance from account").fetch_all(&mut payments).await?;
         let reserved: Vec<(String, i64)> =
@@ -64,7 +64,8 @@ impl Books {
 
 fn same(what: &str, found: &BTreeMap<String, i64>, expected: &BTreeMap<String, i64>) -> anyhow::Result<()> {
     for key in expected.keys().chain(found.keys()) {
-        let (found, expected) = (found.get(key), expected.get(key));
+        let found = found.get(key);
+        let expected = expected.get(key);
         ensure!(found == expected, "the {what} of {key} is {found:?}, and should be {expected:?}");
     }
     Ok(())

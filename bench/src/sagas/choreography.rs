@@ -144,7 +144,8 @@ impl Choreography {
     /// A sidecar starts once its program listens, so that it does not begin with a back-off.
     async fn start_services(&mut self, launches: &[Launch]) -> anyhow::Result<()> {
         for launch in launches {
-            let (name, program) = (&launch.service.name, self.program(launch, &launch.serve));
+            let name = &launch.service.name;
+            let program = self.program(launch, &launch.serve);
             if launch.service.subscribers.is_some() {
                 self.spawn(name, Role::Program, program.current_dir(&launch.directory))?;
             } else {

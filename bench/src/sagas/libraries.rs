@@ -69,7 +69,8 @@ pub(super) async fn install(systems: &[Kind]) -> anyhow::Result<()> {
 async fn typescript(folder: &Path) -> anyhow::Result<Runtime> {
     let read = |file: &str| fs::read_to_string(Path::new(CHECKOUT).join("libraries/typescript").join(file));
     let packages = install::node_packages(&read("package.json")?, &read("package-lock.json")?).await?;
-    let (node, modules) = (install::node().await?, folder.join("node_modules"));
+    let node = install::node().await?;
+    let modules = folder.join("node_modules");
     fs::create_dir_all(modules.join("sagamesh"))?;
     let unpack = r#""$0" meshctl init new --language typescript --no-sync &&
                     tar -xzf new/vendor/*.tgz --strip-components=1 -C node_modules/sagamesh"#;

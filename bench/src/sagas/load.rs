@@ -113,7 +113,8 @@ impl<'a, S: System> Generator<'a, S> {
 
     /// Offers the load, and waits until the system has finished everything that it accepted.
     pub(super) async fn run(&mut self, step: Step) -> anyhow::Result<Phase> {
-        let (usage, begun) = (Usage::now(&self.parts)?, wall_clock());
+        let usage = Usage::now(&self.parts)?;
+        let begun = wall_clock();
         let (answers, answered) = mpsc::unbounded_channel();
         let sender = &mut self.sender;
         let offered = async move {
@@ -150,7 +151,8 @@ impl Sender {
         let rate = match pace {
             Pace::PerSecond(rate) => rate,
             Pace::InFlight(count) => {
-                let (slots, end) = (Arc::new(Semaphore::new(count)), begun + Duration::from_secs_f64(seconds));
+                let slots = Arc::new(Semaphore::new(count));
+                let end = begun + Duration::from_secs_f64(seconds);
                 while Instant::now() < end
                     && let Ok(slot) = timeout_at(end, Arc::clone(&slots).acquire_owned()).await
                 {
@@ -168,7 +170,8 @@ impl Sender {
 
     fn send(&mut self, drop_at: Option<Instant>, slot: Option<OwnedSemaphorePermit>, answers: Answers) {
         // Time-ordered like the mesh's own ids, which is the best case for the orchestrators' indexes.
-        let (number, key) = (self.sent, sagamesh::clock::System.draw_id());
+        let number = self.sent;
+        let key = sagamesh::clock::System.draw_id();
         self.sent += 1;
         let client = self.client.clone();
         let Ingress { url, assigns_ids } = self.ingress.clone();
@@ -204,7 +207,8 @@ async fn watch(
             POLL
         }
     };
-    let (mut tally, mut progressed) = (Tally::default(), Instant::now());
+    let mut tally = Tally::default();
+    let mut progressed = Instant::now();
     let mut open: VecDeque<(Uuid, Answered)> = VecDeque::new();
     while !(answered.is_closed() && answered.is_empty() && open.is_empty()) {
         while let Ok(request) = answered.try_recv() {

@@ -63,7 +63,8 @@ impl Tally {
 
     /// `seconds` is how long the load was offered.
     pub(super) fn phase(self, begun: f64, seconds: f64, cpu: BTreeMap<String, Duration>) -> anyhow::Result<Phase> {
-        let (sagas, took) = (self.latencies_ms.len(), self.ended - begun);
+        let sagas = self.latencies_ms.len();
+        let took = self.ended - begun;
         ensure!(sagas > 0, "all {} requests were refused", self.requests);
         Ok(Phase {
             sagas,

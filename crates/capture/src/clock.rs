@@ -71,7 +71,8 @@ impl Clock {
 
     /// Compares two texts, which may have dates anywhere in them.
     pub fn drift(&self, old: &str, new: &str) -> Drift {
-        let (old, new) = (in_digits(old), in_digits(new));
+        let old = in_digits(old);
+        let new = in_digits(new);
         let in_format = |(format, unit): (&str, Unit)| {
             let (old_rest, old_times) = split(&old, format);
             let (new_rest, new_times) = split(&new, format);
@@ -137,7 +138,9 @@ fn in_digits(text: &str) -> String {
 fn split(text: &str, format: &str) -> (Vec<u8>, Vec<Timestamp>) {
     let text = text.as_bytes();
     let is_digit = |at: usize| text.get(at).is_some_and(u8::is_ascii_digit);
-    let (mut rest, mut times, mut at) = (Vec::new(), Vec::new(), 0);
+    let mut rest = Vec::new();
+    let mut times = Vec::new();
+    let mut at = 0;
     while at < text.len() {
         let stands_alone = (at == 0 || !is_digit(at - 1)) && !is_digit(at + format.len());
         match text.get(at..at + format.len()).filter(|_| stands_alone).and_then(|part| parse(part, format)) {
@@ -199,12 +202,13 @@ mod tests {
 
     #[test]
     fn no_text_is_explained_by_a_clock_that_has_not_moved() {
-        let (stopped, mut random) =
-            (clock("2027-01-05T09:30:00Z", "2027-01-05T09:30:00Z"), fastrand::Rng::with_seed(1));
+        let stopped = clock("2027-01-05T09:30:00Z", "2027-01-05T09:30:00Z");
+        let mut random = fastrand::Rng::with_seed(1);
         let pieces = ["2027", "9999", "0000", "01", "12", "31", "5", "-", "/", ":", "T", " ", "May", "é"];
         for _ in 0..2000 {
             let mut text = || String::from_iter((0..random.usize(..9)).map(|_| pieces[random.usize(..pieces.len())]));
-            let (old, new) = (text(), text());
+            let old = text();
+            let new = text();
             assert_ne!(stopped.drift(&old, &new), Drift::Explained, "{old}, now {new}");
         }
     }

@@ -101,7 +101,8 @@ fn events(captured: &Flow, replayed: &Replayed) -> Vec<(Rank, Difference)> {
         may_be_the_clock: false,
     };
     let type_of = |event: &StoredEvent| Json::String(event.metadata().event_type.to_string());
-    let (mut found, varying) = (Vec::new(), captured.notes().varying);
+    let mut found = Vec::new();
+    let varying = captured.notes().varying;
     for new in &replayed.flow.events {
         let rank = (replayed.published_in.get(&new.id()).copied().unwrap_or_default(), 1);
         let difference = match captured.event(new.id()) {
@@ -195,7 +196,8 @@ pub fn varying_fields(one: &Flow, other: &Flow, counts: impl Fn(&str) -> bool) -
 
 /// The name and the captured text of each varying value that the replay has made anew.
 pub(crate) fn redrawn_values<'a>(captured: &'a Flow, replayed: &Flow) -> Vec<(&'a StoredEvent, String, String)> {
-    let (mut redrawn, varying) = (Vec::new(), captured.notes().varying);
+    let mut redrawn = Vec::new();
+    let varying = captured.notes().varying;
     for old in &captured.events {
         let Some(new) = replayed.event(old.id()) else { continue };
         for change in changes((captured, old), (replayed, new), &varying) {
@@ -233,7 +235,8 @@ fn changes(old: (&Flow, &StoredEvent), new: (&Flow, &StoredEvent), varying: &BTr
         let data = varying::sorted(&name_of_body(event), &body_of(event), varying);
         [Json::String(metadata.event_type.to_string()), Json::String(metadata.key.clone()), cause, data]
     };
-    let (old, new) = (compared(old), compared(new));
+    let old = compared(old);
+    let new = compared(new);
     let fields = ["type", "key", "cause", "data"].into_iter().zip(old.iter().zip(&new));
     fields.flat_map(|(name, (old, new))| changes_below(name, old, new)).collect()
 }
@@ -412,7 +415,8 @@ mod tests {
     fn numbers_are_compared_and_reported_with_all_their_digits() {
         assert!(report(r#"{"a":1.50,"b":[1e2]}"#, r#"{"b":[100],"a":1.5,"c":null}"#).same);
         let changed = report(r#"{"rate":[1.123456789012345678]}"#, r#"{"rate":[1.123456789012345679]}"#);
-        let (text, json) = (changed.to_string(), serde_json::to_string(&changed).unwrap());
+        let text = changed.to_string();
+        let json = serde_json::to_string(&changed).unwrap();
         let expected = "field data.rate[0]\n  captured: 1.123456789012345678\n  replayed: 1.123456789012345679\n";
         assert!(text.contains(expected), "{text}");
         assert!(json.contains(r#""captured":1.123456789012345678,"replayed":1.123456789012345679"#), "{json}");

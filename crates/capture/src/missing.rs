@@ -95,7 +95,8 @@ mod tests {
     #[test]
     fn a_random_id_is_named_only_if_a_request_carries_it() {
         let flow = |body| Flow { events: vec![event(1, "shop.placed", "place", None, body)], ..Flow::default() };
-        let (mut captured, replayed) = (flow(r#"{"id":"k3x-9q"}"#), flow(r#"{"id":"p0w-2z"}"#));
+        let mut captured = flow(r#"{"id":"k3x-9q"}"#);
+        let replayed = flow(r#"{"id":"p0w-2z"}"#);
         captured
             .set_notes(&Notes { varying: crate::varying_fields(&captured, &replayed, |_| true), ..Notes::default() });
         assert_eq!(Missing::random_id(&captured, &replayed), None);

@@ -113,7 +113,8 @@ impl PersonalValues {
             Reading::all(text).iter().flat_map(|it| self.find(text, it, scope)).collect();
         // A value that is part of a longer one must not break that one up.
         all.sort_by_key(|found| (found.range.start, Reverse(found.range.end)));
-        let (mut replaced, mut done) = (String::new(), 0);
+        let mut replaced = String::new();
+        let mut done = 0;
         for found in all {
             if found.range.start >= done {
                 replaced += &text[done..found.range.start];
@@ -125,14 +126,16 @@ impl PersonalValues {
     }
 
     fn find<'a>(&'a self, text: &'a str, reading: &Reading, scope: Scope) -> Vec<ValueMatch<'a>> {
-        let (searched, mut found) = (reading.folded(), Vec::new());
+        let searched = reading.folded();
+        let mut found = Vec::new();
         let is_uuid = text.len() == 36 && Uuid::try_parse(text).is_ok();
         for (needle, values) in self.by_folded.iter().filter(|(needle, _)| searched.text.contains(needle.as_str())) {
             for (start, _) in searched.text.match_indices(needle.as_str()) {
                 // Of values that differ only in case or accents, the one that is spelled like this.
                 let spelled = values.iter().find(|value| reading.text.contains(value.as_str()));
                 let Some(value) = spelled.or(values.first()) else { continue };
-                let (end, length) = (start + needle.len(), value.trim().len());
+                let end = start + needle.len();
+                let length = value.trim().len();
                 let is_whole = searched.text.trim() == needle;
                 let is_word = is_boundary(&searched.text, start) && is_boundary(&searched.text, end);
                 let is_quoted = length >= self.shortest && (length >= DISTINCTIVE_BYTES || is_word);
@@ -160,7 +163,8 @@ impl PersonalValues {
 impl ValueMatch<'_> {
     /// A pseudonym with its punctuation spelled as the value's was, so that the escapes around it stay valid.
     pub(crate) fn respell(&self, pseudonym: &str) -> String {
-        let (mut spelled, mut punctuation) = (String::new(), self.punctuation.iter());
+        let mut spelled = String::new();
+        let mut punctuation = self.punctuation.iter();
         for c in pseudonym.trim_matches(is_space).chars() {
             if c.is_alphanumeric() {
                 spelled.push(c);

@@ -95,7 +95,8 @@ impl FlowReport {
         let new = self.replayed.iter().filter(|row| !self.captured.iter().any(|old| old.id == row.id));
         let mut lines = vec![(' ', "CAPTURED".to_owned(), "REPLAYED".to_owned())];
         for id in self.captured.iter().chain(new).map(|row| row.id) {
-            let (left, right) = (find(&self.captured, id), find(&self.replayed, id));
+            let left = find(&self.captured, id);
+            let right = find(&self.replayed, id);
             let mark = if self.differences.iter().any(|difference| difference.event_id == id) { '!' } else { ' ' };
             for line in 0..left.len().max(right.len()) {
                 let text = |cell: &[String]| cell.get(line).cloned().unwrap_or_default();

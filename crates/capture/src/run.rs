@@ -175,7 +175,8 @@ impl<S: Sandbox> Run<'_, S> {
             self.replayed.flow.deliveries.push(parked);
             return Ok(());
         }
-        let (who, what) = (format!("{}/{}", step.service, step.name), event.metadata().event_type.to_string());
+        let who = format!("{}/{}", step.service, step.name);
+        let what = event.metadata().event_type.to_string();
         let mut again = step.action == Action::Repeat;
         if step.action != Action::Inject
             && let Some(after) = self.schedule.crash(KILL_WITHIN_MICROS)

@@ -43,6 +43,7 @@ pub(crate) fn about(key: &str, number: u64, name: &str, by: &str, cause: Option<
 }
 
 pub(crate) fn delivery(service: &str, subscriber: &str, event: u64, ending: Ending) -> Delivery {
-    let (service, subscriber) = (service.to_owned(), subscriber.to_owned());
+    let service = service.to_owned();
+    let subscriber = subscriber.to_owned();
     Delivery { service, subscriber, event: id(event), ending, reason: None, error: None }
 }

@@ -78,7 +78,8 @@ impl Declarations {
     pub fn of(all: &[ContractFiles]) -> anyhow::Result<Self> {
         let mut joined = Self::default();
         for files in all {
-            let (Catalogue { mut services, mut flows }, known) = (files.catalogue()?, &mut joined.catalogue);
+            let Catalogue { mut services, mut flows } = files.catalogue()?;
+            let known = &mut joined.catalogue;
             let is_new = |service: &str| known.services.iter().all(|other| other.service != service);
             services.retain(|entry| is_new(&entry.service));
             let mut roles = files.roles()?;

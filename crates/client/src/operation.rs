@@ -119,7 +119,8 @@ impl fmt::Display for Operation {
         if !outcomes.is_empty() {
             write!(f, ": {}", outcomes.join(", "))?;
         }
-        let (who, why) = (Escaped(&self.requested_by), Escaped(&self.reason));
+        let who = Escaped(&self.requested_by);
+        let why = Escaped(&self.reason);
         write!(f, "\n  operation {operation_id} of {who} at {}: {why}", self.requested_at)?;
         for trouble in &self.troubles {
             let subscriber = trouble.subscriber.as_deref().unwrap_or_default();

@@ -203,7 +203,8 @@ impl Reader {
         let subject = format!("CONSUMER.CREATE.{}", self.stream);
         let request = json!({ "stream_name": self.stream, "config": config.clone().into_consumer_config() });
         let info: Info = self.broker.api_as(&subject, &request).await?;
-        let (name, pending) = (info.name.clone(), info.num_pending);
+        let name = info.name.clone();
+        let pending = info.num_pending;
         let consumer = Consumer::new(config, info, self.broker.jetstream.clone());
         let messages = consumer
             .stream()

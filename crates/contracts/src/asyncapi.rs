@@ -47,7 +47,8 @@ pub fn document<'a>(
     schemas: impl IntoIterator<Item = (EventType, &'a Value)>,
     services: &[ServiceEntry],
 ) -> Value {
-    let (mut messages, mut operations) = (Map::new(), Map::new());
+    let mut messages = Map::new();
+    let mut operations = Map::new();
     for (event_type, schema) in schemas {
         let name = event_type.to_string();
         operations.extend([send(&event_type.domain, &name)]);

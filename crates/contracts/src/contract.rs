@@ -66,7 +66,8 @@ pub struct TwinDeclaration {
 
 /// Declares a dual-published version, for [`Contract::twins`].
 pub fn twin<O: Older<Newer: Contract> + JsonSchema>() -> TwinDeclaration {
-    let (major, revision) = (O::MAJOR, O::REVISION);
+    let major = O::MAJOR;
+    let revision = O::REVISION;
     TwinDeclaration { major, revision, schema: schema::<O::Newer, O>(major, revision) }
 }
 

@@ -16,7 +16,8 @@ pub(crate) async fn check(broker: &Broker, declaration: &Declaration, live: &Liv
     let is_alone = server.jetstream && server.cluster.is_none() && broker.domain().is_none();
     let mut consumers = live.consumers.len() as u64;
     for asset in plan.assets.iter_mut().filter(|asset| asset.action != Action::None) {
-        let (declared, living) = (asset.config_in(declaration), asset.config_on(live));
+        let declared = asset.config_in(declaration);
+        let living = asset.config_on(live);
         let mut found = if asset.kind == AssetKind::Consumer {
             consumers += u64::from(living.is_none());
             let limits = &tier(&mut account, &declaration.stream)["limits"];

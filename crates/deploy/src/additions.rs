@@ -19,7 +19,8 @@ pub(crate) async fn dated(
     live: &Live,
     installed: &Installed,
 ) -> anyhow::Result<Declaration> {
-    let (mut dated, mut added) = (declaration.clone(), subscribers::added(declaration, live));
+    let mut dated = declaration.clone();
+    let mut added = subscribers::added(declaration, live);
     let until = Timestamp::from_offset(clock::now().as_offset() + AWAITED_FOR);
     await_returning(&mut dated, live, installed, until);
     if added.is_empty() {
@@ -63,7 +64,8 @@ pub(crate) async fn take_effect(broker: &Broker, applied: &Declaration, before: 
     let stream = applied.stream_name();
     for info in consumers::infos(broker, stream).await? {
         let Some(declared) = applied.consumers.get(&info.name) else { continue };
-        let (mut config, next) = (declared.clone(), first_undelivered(&info));
+        let mut config = declared.clone();
+        let next = first_undelivered(&info);
         for added in added.iter().filter(|added| added.service == info.name) {
             if added.subscriber.since.is_some_and(|since| since < next) {
                 added.set_since(&mut config, next);

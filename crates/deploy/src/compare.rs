@@ -10,13 +10,15 @@ const SECOND: u64 = 1_000_000_000;
 
 /// Lists each differing field with its live and declared values; `null` stands for an absent field.
 pub(crate) fn differences(kind: AssetKind, declared: &Config, live: &Config) -> Vec<(String, Value, Value)> {
-    let (declared, live) = (normalised(declared), normalised(live));
+    let declared = normalised(declared);
+    let live = normalised(live);
     let mut fields: Vec<&String> = declared.keys().chain(live.keys()).collect();
     fields.sort();
     fields.dedup();
     let difference = |field: &String| {
         let of = |config: &Config| config.get(field).cloned().unwrap_or(Value::Null);
-        let (is, wanted) = (of(&live), of(&declared));
+        let is = of(&live);
+        let wanted = of(&declared);
         let differs = meaning(kind, field, &is) != meaning(kind, field, &wanted);
         let is_the_servers = is_ignored_by_update(field) || (is_unset(&wanted) && is_filled_in(field, &is, &declared));
         (differs && !is_the_servers).then(|| (field.clone(), is, wanted))

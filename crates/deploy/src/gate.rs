@@ -102,7 +102,8 @@ impl Change<'_> {
     /// Whether the service returns to a recent declaration, or its owner to recent contracts, which may lack the service.
     fn rolls_back(&self, service: &str) -> bool {
         let is_recent = |at: Timestamp| self.snapshot.at.as_offset() - at.as_offset() < RECENT;
-        let (hash, record) = (Service::hash_in(&self.after, service), self.deployment.record);
+        let hash = Service::hash_in(&self.after, service);
+        let record = self.deployment.record;
         let mut of_owner = self.snapshot.installed.record(&record.owner).into_iter().flat_map(|it| &it.history.earlier);
         self.registry.versions.iter().any(|it| it.service.hash == hash && it.replaced_at.is_some_and(is_recent))
             || of_owner.any(|it| Some(&it.contracts) == record.contracts.as_ref() && is_recent(it.replaced_at))

@@ -112,7 +112,8 @@ async fn plan_for_owner(broker: &Broker, ownership: &Ownership<'_>) -> anyhow::R
     let mut plan = crate::plan(broker, &dated).await?;
     let of_others = ownership.review(&mut plan, &live);
     let declarations = Stored::of(submission, installed)?;
-    let (owner, kept_subscribers) = (submission.owner.clone(), subscribers::kept(&declaration, &live));
+    let owner = submission.owner.clone();
+    let kept_subscribers = subscribers::kept(&declaration, &live);
     let report = Report { applied: None, plan, owner, of_others, kept_subscribers, declarations, gate: None };
     Ok((report, Planned { declaration, dated, live }))
 }
@@ -147,14 +148,16 @@ impl Request<'_> {
     }
 
     async fn review(&self, broker: &Broker, snapshot: &Snapshot) -> anyhow::Result<(Report, Planned, Option<Entry>)> {
-        let (ownership, contracts) = (self.ownership(snapshot), &self.submission.contracts);
+        let ownership = self.ownership(snapshot);
+        let contracts = &self.submission.contracts;
         let (mut report, planned) = plan_for_owner(broker, &ownership).await?;
         if matches!(self.gate, Gate::Enforced { .. }) {
             let declared = &self.submission.declaration;
             unstated::refuse_old_events(broker, &mut report.plan, declared, &planned.live, &snapshot.installed).await?;
         }
         let Some(owner) = self.submission.owner.clone() else { return Ok((report, planned, None)) };
-        let (before, packed) = (snapshot.installed.record(&owner), Packed::new(contracts)?);
+        let before = snapshot.installed.record(&owner);
+        let packed = Packed::new(contracts)?;
         // Folders outside a project carry no contracts, so keep the installed ones.
         let kept = before.filter(|_| contracts.is_empty()).and_then(|before| before.contracts.clone());
         let mut record = Record {

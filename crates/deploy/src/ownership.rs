@@ -106,7 +106,8 @@ impl Ownership<'_> {
         let me = self.submission.owner.as_deref();
         let mut foreign = Vec::new();
         for planned in &mut plan.assets {
-            let (kind, name) = (planned.kind, planned.name.clone());
+            let kind = planned.kind;
+            let name = planned.name.clone();
             let Some(Record { owner, .. }) = self.other(kind, &name) else { continue };
             let change = |verdict| FieldChange {
                 field: "owner".to_owned(),

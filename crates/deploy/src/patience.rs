@@ -26,13 +26,15 @@ pub(crate) struct WaitOptions {
 impl WaitOptions {
     pub(crate) async fn retry(&self, attempt: impl AsyncFn() -> anyhow::Result<Outcome>) -> anyhow::Result<Outcome> {
         let deadline = Instant::now() + Duration::from_secs(self.wait.into());
-        let (mut retries, mut reported) = (RETRIES, String::new());
+        let mut retries = RETRIES;
+        let mut reported = String::new();
         loop {
             let error = match attempt().await {
                 Err(error) if !matches!(error.downcast_ref(), Some(Failure::Usage(_))) => error,
                 ended => return ended,
             };
-            let (is_unavailable, is_late) = (is_unavailable(&error), Instant::now() >= deadline);
+            let is_unavailable = is_unavailable(&error);
+            let is_late = Instant::now() >= deadline;
             if is_late && is_unavailable && self.if_reachable {
                 say(format_args!("warning: nothing was compared: {error:#}"));
                 return Ok(Outcome::Yes);

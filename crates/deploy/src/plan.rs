@@ -112,7 +112,8 @@ impl Plan {
 impl AssetPlan {
     fn new(kind: AssetKind, name: &str, declaration: &Declaration, live: &Live) -> Self {
         let mut asset = Self { kind, name: name.to_owned(), action: Action::Create, changes: Vec::new() };
-        let (declared, living) = (asset.config_in(declaration), asset.config_on(live));
+        let declared = asset.config_in(declaration);
+        let living = asset.config_on(live);
         let mut known = Vec::new();
         if let Some(living) = living {
             for (field, live, declared) in compare::differences(kind, declared, living) {

@@ -39,9 +39,11 @@ pub(crate) fn violations(kind: AssetKind, name: &str, config: &Config, events: &
 
 /// The rules that the server enforces for every stream.
 fn stream(config: &Config) -> Vec<Rule> {
-    let (age, window) = (duration(config, "max_age"), duration(config, "duplicate_window"));
+    let age = duration(config, "max_age");
+    let window = duration(config, "duplicate_window");
     let markers = duration(config, "subject_delete_marker_ttl");
-    let (rollups, discards_new) = (flag(config, "allow_rollup_hdrs"), text(config, "discard") == Some("new"));
+    let rollups = flag(config, "allow_rollup_hdrs");
+    let discards_new = text(config, "discard") == Some("new");
     let is_mirror = config.contains_key("mirror");
     let above = |field, most: u64| limit(config, field).is_some_and(|value| value > most);
     vec![
@@ -157,7 +159,8 @@ fn durable(config: &Config, events: &Config) -> Vec<Rule> {
 /// The rules for consumer settings that the server would reject or silently replace.
 fn contradictions(config: &Config) -> Vec<Rule> {
     let policy = text(config, "deliver_policy").unwrap_or("all");
-    let (first_step, wait) = (list(config, "backoff").first().and_then(Value::as_u64), limit(config, "ack_wait"));
+    let first_step = list(config, "backoff").first().and_then(Value::as_u64);
+    let wait = limit(config, "ack_wait");
     let filters = list(config, "filter_subjects");
     let is_group = |name: &str| {
         (1..=16).contains(&name.len())

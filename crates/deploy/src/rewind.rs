@@ -133,7 +133,8 @@ pub async fn beginning(broker: &Broker, config: &Value) -> anyhow::Result<Option
             first_since(broker, start).await
         }
         policy => {
-            let (name, policy) = (config["name"].as_str().unwrap_or("it"), policy.unwrap_or("none"));
+            let name = config["name"].as_str().unwrap_or("it");
+            let policy = policy.unwrap_or("none");
             Err(Failure::usage(format!(
                 "the server cannot rewind a durable consumer that starts at new messages (deliver_policy `{policy}`): remove it with `nats \
                  consumer rm {STREAM} {name}`, declare `by_start_time` with an `opt_start_time`, and run `meshctl streams apply`"

@@ -254,7 +254,8 @@ fn widen(config: &mut Config, wanted: Vec<String>) {
 
 impl fmt::Display for Kept {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (service, subscriber) = (&self.service, Escaped(&self.subscriber));
+        let service = &self.service;
+        let subscriber = Escaped(&self.subscriber);
         write!(
             f,
             "consumer {service}: keeps the subscriber {subscriber}, which the files no longer have\n  \

@@ -262,7 +262,8 @@ fn a_consumer_change_that_loses_a_position_is_refused_and_one_that_skips_events_
 
 #[test]
 fn a_buckets_max_age_may_grow_but_not_shrink() {
-    let (shorter, longer) = (json!(1), json!(2));
+    let shorter = json!(1);
+    let longer = json!(2);
     assert_eq!(verdict(AssetKind::Bucket, "max_age", &longer, &shorter), "refused");
     assert_eq!(verdict(AssetKind::Bucket, "max_age", &Value::Null, &shorter), "refused");
     assert_eq!(verdict(AssetKind::Bucket, "max_age", &shorter, &longer), "safe");

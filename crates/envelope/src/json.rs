@@ -53,7 +53,8 @@ impl Json {
         if depth > NESTING_MAX {
             return Err(serde::de::Error::custom(format!("nesting deeper than {NESTING_MAX}")));
         }
-        let (text, inner) = (raw.get(), |raw: &RawValue| Self::from_raw(raw, depth + 1));
+        let text = raw.get();
+        let inner = |raw: &RawValue| Self::from_raw(raw, depth + 1);
         Ok(match text.as_bytes() {
             [b'{', ..] => {
                 let fields = (&mut serde_json::Deserializer::from_str(text)).deserialize_map(RawFields)?;

@@ -59,7 +59,8 @@ impl Calls {
 
     /// The results for a delivery in `flow`, its own captured one first. Of those that differ only in ids, one stands for all.
     pub(crate) fn results(&self, flow: &Flow, task: &Task, can_give_up: bool) -> Vec<Value> {
-        let (name, event) = (format!("{}/{}", task.service, task.name), &task.events[0]);
+        let name = format!("{}/{}", task.service, task.name);
+        let event = &task.events[0];
         let mut captured = Vec::from_iter(self.captured.get(&name).into_iter().flatten());
         captured.sort_by_key(|(other, _)| {
             let is_of_other_flow = flow.event(other.id()).is_none();
@@ -71,7 +72,8 @@ impl Calls {
                 other.raw().body != event.raw().body,
             )
         });
-        let (mut results, mut shapes) = (Vec::new(), Vec::new());
+        let mut results = Vec::new();
+        let mut shapes = Vec::new();
         let captured = Vec::from_iter(captured.into_iter().map(|(other, result)| translated(result, other, event)));
         for (result, shape) in captured.iter().zip(without_ids(&captured)) {
             if !shapes.contains(&shape) {
@@ -219,7 +221,8 @@ pub(crate) fn differences(old: &StoredEvent, new: &StoredEvent) -> Vec<(String, 
 /// A result that was got for `from`, with what it quotes of that event replaced by the values of `to`.
 fn translated(result: &Json, from: &StoredEvent, to: &StoredEvent) -> Json {
     let [old_key, new_key] = [from, to].map(|event| Json::String(event.metadata().key.clone()));
-    let (mut result, mut changes) = (result.clone(), differences(from, to));
+    let mut result = result.clone();
+    let mut changes = differences(from, to);
     changes.push((String::new(), old_key, new_key));
     rewrite(&mut result, "", &mut |field, value| {
         let is_text = value.as_str().is_some();
@@ -279,7 +282,9 @@ mod tests {
             let states = [("cards".to_owned(), json!({ "mesh.calls": [call] }))].into();
             calls.add(&Flow { states, events: vec![event.clone()], ..Flow::default() });
         }
-        let (service, name, events) = ("cards".to_owned(), "charge".to_owned(), vec![captured[1].0.clone()]);
+        let service = "cards".to_owned();
+        let name = "charge".to_owned();
+        let events = vec![captured[1].0.clone()];
         let task = Task { service, name, is_delivery: true, events, call: None, record: None };
         let declined = |code: &str| json!({ "declined": { "order": "b", "cents": 7, "code": code } });
         let expected = [json!({ "paid": "ch_2" }), declined("E51"), declined("E05"), Value::Null];

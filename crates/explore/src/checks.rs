@@ -354,7 +354,8 @@ fn files_below(folder: &Path) -> anyhow::Result<Vec<PathBuf>> {
 
 /// Whether the text is more than comments, white space and semicolons.
 fn has_statement(sql: &str) -> bool {
-    let (mut rest, mut depth) = (sql, 0_usize);
+    let mut rest = sql;
+    let mut depth = 0_usize;
     while let Some(first) = rest.chars().next() {
         rest = if let Some(inside) = rest.strip_prefix("/*") {
             depth += 1;

@@ -42,9 +42,11 @@ impl Effects {
         let twice = by_round.into_iter().filter(|(_, count)| *count > 1);
         let mut problems = Vec::from_iter(twice.map(|((name, key, _), count)| repeated(&name, key, count)));
         for (undo, effects) in self.by_undo() {
-            let (done, undone) = (counts(flow, &effects), counts(flow, &[undo]));
+            let done = counts(flow, &effects);
+            let undone = counts(flow, &[undo]);
             let is_by_key = self.share_keys(&[flow, captured], &effects, undo) == Some(true);
-            let (total, all_effects) = (undone.values().sum::<usize>(), done.values().sum::<usize>());
+            let total = undone.values().sum::<usize>();
+            let all_effects = done.values().sum::<usize>();
             // An undo with an id of its own has a new key each time, so only the sum shows that it repeats.
             if !is_by_key && undone.len() > 1 && (1..total).contains(&all_effects) && !self.repeatable.contains(undo) {
                 problems.push(format!(
@@ -67,7 +69,8 @@ impl Effects {
 
     /// The keys of an effect that have no undo. Empty if the two have different kinds of keys.
     pub(crate) fn keys_not_undone<'a>(&self, flow: &'a Flow, effect: &str, undo: &str) -> Vec<&'a str> {
-        let (done, undone) = (counts(flow, &[effect]), counts(flow, &[undo]));
+        let done = counts(flow, &[effect]);
+        let undone = counts(flow, &[undo]);
         let is_by_key = self.share_keys(&[flow], &[effect], undo).unwrap_or(undone.is_empty());
         done.into_keys().filter(|key| is_by_key && !undone.contains_key(key)).collect()
     }
@@ -130,7 +133,8 @@ pub(crate) fn asked_twice(flow: &Flow, roles: &Graph) -> Vec<String> {
     }
     let problem = |((event, _), count): ((Named, _), usize)| {
         let undo = roles.effects.values().flatten().find(|undo| roles.is_answered_by(&event.name, undo))?;
-        let (request, undo) = (event.shown(), display_name(undo));
+        let request = event.shown();
+        let undo = display_name(undo);
         (count > 1)
             .then(|| format!("{request} occurs {count} times for the key {}, and so asks again for {undo}", event.key))
     };

@@ -81,7 +81,8 @@ impl Events {
         let mut seen = Vec::from_iter(earlier.iter().map(|event| series(&self[*event])));
         let mut numbers = Vec::new();
         for versions in events.chunk_by(|one, next| one.occurrence() == next.occurrence()) {
-            let (series, derived) = (series(&versions[0]), versions[0].occurrence());
+            let series = series(&versions[0]);
+            let derived = versions[0].occurrence();
             let name = (series.clone(), seen.iter().filter(|it| **it == series).count());
             let id = match self.shared.get(&name) {
                 _ if self.ids == Ids::Derived => derived,
@@ -145,7 +146,8 @@ fn with_occurrence(event: &StoredEvent, occurrence: Uuid) -> anyhow::Result<Stor
 #[cfg(test)]
 pub(crate) fn sample(id: u128, name: &str, key: &str, body: &str) -> StoredEvent {
     let event_type: envelope::EventType = format!("{name}.v1").parse().unwrap();
-    let (id, now) = (Uuid::from_u128(id << 96 | 1).to_string(), cli_base::clock::now());
+    let id = Uuid::from_u128(id << 96 | 1).to_string();
+    let now = cli_base::clock::now();
     let headers = [
         (headers::CE_SPECVERSION, "1.0"),
         (headers::CE_ID, &id),

@@ -101,7 +101,8 @@ impl<'a> Executor<'a> {
     }
 
     pub(crate) async fn run(&mut self, content: usize, step: Step) -> anyhow::Result<Rc<Outcomes>> {
-        let (task, mut outcomes) = (self.task(step), Outcomes::default());
+        let task = self.task(step);
+        let mut outcomes = Outcomes::default();
         let (from, earlier) = self.before(content, step).await?;
         let caller = (task.service.clone(), task.name.clone());
         if !self.callers.contains_key(&caller) {
@@ -157,7 +158,8 @@ impl<'a> Executor<'a> {
     }
 
     fn task(&self, step: Step) -> Task {
-        let ((service, name), events) = (self.steps.taker(step), self.steps.events_of(step).to_vec());
+        let (service, name) = self.steps.taker(step);
+        let events = self.steps.events_of(step).to_vec();
         let is_delivery = matches!(step.action, Action::Deliver { .. });
         Task { service: service.to_owned(), name: name.to_owned(), is_delivery, events, call: None, record: None }
     }

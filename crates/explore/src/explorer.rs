@@ -163,7 +163,8 @@ impl<'a> Explorer<'a> {
 
     /// Writes down a path that the search has taken.
     pub(crate) fn interleaving(&self, path: &[Choice<Step>]) -> Interleaving {
-        let (mut interleaving, mut state) = (Interleaving::new(self.captured), self.start());
+        let mut interleaving = Interleaving::new(self.captured);
+        let mut state = self.start();
         let steps = &self.executor.steps;
         for (&(step, _), transition) in path.iter().zip(self.along(path)) {
             interleaving.add(steps, step, &transition.published, transition.outcome.as_deref());
@@ -179,7 +180,9 @@ impl<'a> Explorer<'a> {
 
     /// Takes the steps of another explorer's path. None if they come to differ.
     pub(crate) async fn follow(&mut self, trace: &Trace) -> anyhow::Result<Option<Halt>> {
-        let (mut state, mut path, mut own) = (self.start(), Vec::new(), HashMap::new());
+        let mut state = self.start();
+        let mut path = Vec::new();
+        let mut own = HashMap::new();
         for ((step, number), events) in trace {
             let mut step = *step;
             if let Action::Deliver { event, .. } | Action::Fire { event } = &mut step.action {
@@ -265,7 +268,8 @@ impl<'a> Explorer<'a> {
     }
 
     fn transition(&mut self, from: usize, step: Step, outcome: &Rc<Outcome>) -> anyhow::Result<Transition> {
-        let (mut history, events) = (self.states[from].history.clone(), &mut self.executor.steps.events);
+        let mut history = self.states[from].history.clone();
+        let events = &mut self.executor.steps.events;
         let published = if outcome.keeps_ids || matches!(step.action, Action::Input(_)) {
             outcome.published.iter().map(|event| events.add(event.clone())).collect()
         } else {

@@ -161,8 +161,8 @@ impl fmt::Display for FlowReport {
                 self.flow_id
             )?,
         }
-        let ([orders, failed, steps], gaps) =
-            ([self.orders, self.failed_orders, self.steps_run].map(HumanCount), self.gaps());
+        let [orders, failed, steps] = [self.orders, self.failed_orders, self.steps_run].map(HumanCount);
+        let gaps = self.gaps();
         let is_only_ending = self.failed_orders == 0 && !self.problems.is_empty();
         let failed =
             if is_only_ending { "the captured ending is out of reach".to_owned() } else { format!("failed: {failed}") };
@@ -172,7 +172,8 @@ impl fmt::Display for FlowReport {
             writeln!(f, "    {:>width$}  {}", HumanCount(*orders).to_string(), Escaped(ending))?;
         }
         if !self.narrowed_by_key_order.is_empty() {
-            let (setting, services) = (protocol::nats::KEY_ORDER, joined(&self.narrowed_by_key_order, ", "));
+            let setting = protocol::nats::KEY_ORDER;
+            let services = joined(&self.narrowed_by_key_order, ", ");
             writeln!(f, "  not tried: the orders that {setting} rules out in {services}")?;
         }
         gaps.iter().try_for_each(|why| writeln!(f, "  cut short: {}", Escaped(why)))?;

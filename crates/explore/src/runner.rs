@@ -76,7 +76,8 @@ pub(crate) enum Refusal {
 impl Task {
     /// The result of its call, as a capture holds it.
     pub(crate) fn captured_call(&self) -> Option<Value> {
-        let (event, result) = (self.events[0].occurrence(), self.call.as_ref()?);
+        let event = self.events[0].occurrence();
+        let result = self.call.as_ref()?;
         Some(json!({ "mesh.event": event, "mesh.subscriber": self.name, "mesh.result": result }))
     }
 
@@ -107,7 +108,8 @@ impl Task {
 impl Runner {
     pub(crate) async fn open(servers: &mut Servers, status: Status) -> anyhow::Result<Self> {
         let mesh = servers.open().await?;
-        let (mut services, mut databases) = (Services::new(), BTreeMap::new());
+        let mut services = Services::new();
+        let mut databases = BTreeMap::new();
         for (name, description) in mesh.services() {
             if let Some(url) = servers.superuser_url(name).filter(|_| description.is_some()) {
                 databases.insert(
@@ -218,7 +220,8 @@ impl Runner {
         }
         let reply = self.mesh.send(&task.service, task.request(again)).await?;
         let database = self.database(&task.service)?;
-        let (events, snapshot) = (database.take_events().await?, database.save().await?);
+        let events = database.take_events().await?;
+        let snapshot = database.save().await?;
         Ok((reply, Ran { events, snapshot, changed: database.changed_since(from), ..Ran::default() }))
     }
 }

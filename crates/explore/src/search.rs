@@ -107,7 +107,8 @@ pub(crate) async fn search<S: System>(
     let (influence, visited, after_failure, path) = Default::default();
     let mut search = Search { system, influence, visited, after_failure, path, found, progress };
     loop {
-        let (known, steps) = (search.influence.direct.len(), search.system.steps(&start));
+        let known = search.influence.direct.len();
+        let steps = search.system.steps(&start);
         let interleavings = search.visit((start.clone(), Vec::new()), steps, (0.0, 1.0)).await?;
         if search.found.ended_by.is_some() || search.influence.direct.len() == known {
             return Ok(Searched { interleavings, ..search.found });
@@ -176,7 +177,9 @@ impl<S: System> Search<'_, S> {
             self.found.ended_by = Some(format!("the limit of {DEPTH_MAX} steps in one order"));
         }
         (self.progress)(done);
-        let (state, mut walked, mut interleavings) = (&visit.0, visit.1.clone(), Interleavings::default());
+        let state = &visit.0;
+        let mut walked = visit.1.clone();
+        let mut interleavings = Interleavings::default();
         for set in self.influence.persistent_sets(&Vec::from_iter(possible.iter().copied().map(S::kind_of))) {
             let is_in_set = |step: &S::Step| set.contains(&S::kind_of(*step).0);
             let steps = Vec::from_iter(possible.iter().copied().filter(|it| is_in_set(it) && !walked.contains(it)));
@@ -227,7 +230,8 @@ impl<S: System> Search<'_, S> {
                 return Ok(None);
             }
         };
-        let (mut interleavings, share) = (None, share / outcomes.len().max(1) as f64);
+        let mut interleavings = None;
+        let share = share / outcomes.len().max(1) as f64;
         for (number, (next, problem)) in outcomes.into_iter().enumerate() {
             self.path.push((step, number));
             if let Some(problem) = problem {
@@ -237,7 +241,8 @@ impl<S: System> Search<'_, S> {
             for enabled in steps.iter().filter(|it| !possible.contains(it)) {
                 self.influence.learn(S::kind_of(step), S::kind_of(*enabled));
             }
-            let (visit, sum) = ((next, asleep.to_vec()), interleavings.get_or_insert_with(Interleavings::default));
+            let visit = (next, asleep.to_vec());
+            let sum = interleavings.get_or_insert_with(Interleavings::default);
             match self.visited.get(&visit) {
                 Some(known) => sum.add(known),
                 None => sum.add(&Box::pin(self.visit(visit, steps, (done + share * number as f64, share))).await?),

@@ -70,7 +70,8 @@ impl Dependencies {
                 }
                 let known = self.of_events.get(&event.occurrence());
                 if required.iter().any(|it| known.is_none_or(|known| !known.contains(&it.occurrence()))) {
-                    let (first, later) = (flows::display_name(first), flows::display_name(later));
+                    let first = flows::display_name(first);
+                    let later = flows::display_name(later);
                     let problem = format!("{later} comes before {first}, and explore.json puts {first} first");
                     return Some(Violation { too_early: event.occurrence(), problem });
                 }

@@ -202,9 +202,11 @@ impl Steps {
 
     /// The deliveries of the events that a step has published.
     pub(crate) fn deliveries(&self, published: &[usize]) -> Vec<Step> {
-        let (mut deliveries, mut queued) = (Vec::new(), BTreeSet::new());
+        let mut deliveries = Vec::new();
+        let mut queued = BTreeSet::new();
         for &event in published {
-            let (metadata, event_type) = (self.metadata(event), self.metadata(event).event_type.to_string());
+            let metadata = self.metadata(event);
+            let event_type = self.metadata(event).event_type.to_string();
             for (subscriber, Subscriber { service, reads, .. }) in self.subscribers.iter().enumerate() {
                 // Dual-published versions are one delivery.
                 if reads.contains(&event_type) && queued.insert((subscriber, metadata.occurrence())) {

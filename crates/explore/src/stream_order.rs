@@ -16,7 +16,9 @@ use crate::steps::{Step, Steps};
 impl StreamOrder {
     /// The order after a step that has published these events, and has left these deliveries.
     pub(crate) fn after(&self, steps: &Steps, step: Step, published: &[usize], pending: &[Step]) -> Self {
-        let (mut relations, consumed, service) = (BTreeSet::new(), steps.consumed(step), step.service);
+        let mut relations = BTreeSet::new();
+        let consumed = steps.consumed(step);
+        let service = step.service;
         for delivery in pending.iter().copied().filter(|delivery| steps.keeps_key_order(*delivery)) {
             let waiting = &steps.events_of(delivery)[0];
             let event = waiting.occurrence();

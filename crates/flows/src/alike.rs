@@ -9,7 +9,8 @@ const FOLDED_FROM: usize = 4;
 /// Groups the positions of rows by what makes them alike, in the order of each group's first row. A row without a likeness, or with
 /// too few like it, is a group of its own.
 pub fn fold_alike<K: Eq + Hash>(likenesses: impl IntoIterator<Item = Option<K>>) -> Vec<Vec<usize>> {
-    let (mut alike, mut groups) = (HashMap::<K, Vec<usize>>::new(), Vec::new());
+    let mut alike = HashMap::<K, Vec<usize>>::new();
+    let mut groups = Vec::new();
     for (at, likeness) in likenesses.into_iter().enumerate() {
         match likeness {
             Some(likeness) => alike.entry(likeness).or_default().push(at),

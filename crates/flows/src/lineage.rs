@@ -35,7 +35,8 @@ impl<'a> Lineage<'a> {
         let names = events.iter().map(TimelineEvent::qualified_name).collect();
         let first = events.iter().position(|event| ids::is_flow_of(flow_id, &event.key)).unwrap_or_default();
         let mut lineage = Self { events, names, causes: Vec::new(), keys: Vec::new(), tree: vec![(None, first)] };
-        let (mut by_id, mut by_text) = (HashMap::<Uuid, usize>::new(), HashMap::new());
+        let mut by_id = HashMap::<Uuid, usize>::new();
+        let mut by_text = HashMap::new();
         for (at, event) in events.iter().enumerate() {
             let cause = event.caused_by.and_then(|id| by_id.get(&id).copied());
             let new_key = || if ids::is_flow_of(flow_id, &event.key) { OWN } else { lineage.add_key(at, cause) };

@@ -84,7 +84,8 @@ impl<'a> Matching<'a> {
     /// Closes the parts that answers descend from, unless the key says otherwise. Returns the other answers, each with the group
     /// of parts that it may belong to.
     fn close_by_cause(&mut self, answers: &[usize]) -> Vec<(usize, usize)> {
-        let (lineage, mut left) = (self.lineage, Vec::new());
+        let lineage = self.lineage;
+        let mut left = Vec::new();
         for &answer in answers {
             let key = lineage.keys[answer];
             let agrees = |origin: &Origin| match lineage.keys[origin.opener] {
@@ -124,7 +125,8 @@ impl<'a> Matching<'a> {
         }
         let mut joint = HashSet::new();
         for number in 0..self.parts.len() {
-            let (part, expect) = (self.parts[number], self.rule.expect);
+            let part = self.parts[number];
+            let expect = self.rule.expect;
             for (key, _) in lineage.path(lineage.keys[part.event]) {
                 for id in expect.iter().map(|name| (key, name.as_str())) {
                     if all.get(&id).is_some_and(|series| self.is_joint(series, part)) {
@@ -142,9 +144,12 @@ impl<'a> Matching<'a> {
     /// The result of a join and the first of many replies both descend from one part. They differ in direction: replies come from
     /// another service than the one that asked, and a join's result comes from the service that the replies return to.
     fn is_joint(&self, series: &Series, part: Part) -> bool {
-        let (lineage, answer) = (self.lineage, series.last);
-        let (is_by_starter, is_request) = (lineage.is_by_starter(answer), lineage.is_by_starter(part.event));
-        let (has_origin, was_under_way) = (self.origins[answer].is_some(), part.began < answer);
+        let lineage = self.lineage;
+        let answer = series.last;
+        let is_by_starter = lineage.is_by_starter(answer);
+        let is_request = lineage.is_by_starter(part.event);
+        let has_origin = self.origins[answer].is_some();
+        let was_under_way = part.began < answer;
         let is_end = self.rule.ends.iter().any(|end| end == lineage.names[answer]);
         let is_by_owner = service_of(lineage.names[answer]) == self.rule.owner;
         if !is_by_owner && (!has_origin || is_by_starter && !series.is_per_part) {
@@ -164,7 +169,8 @@ impl<'a> Matching<'a> {
     fn close_by_key(&mut self, answers: &[(usize, usize)]) {
         let mut cursors = vec![0; self.index.groups.len()];
         for &(answer, group) in answers {
-            let (events, cursor) = (&self.index.groups[group], &mut cursors[group]);
+            let events = &self.index.groups[group];
+            let cursor = &mut cursors[group];
             while events.get(*cursor).is_some_and(|event| self.parts[self.numbers[event]].is_answered) {
                 *cursor += 1;
             }

@@ -173,7 +173,8 @@ impl Outline {
     }
 
     fn add_number(&mut self, message: &RecordedEvent) {
-        let (service, number) = (message.service(), message.metadata.sequence);
+        let service = message.service();
+        let number = message.metadata.sequence;
         if number == 0 || !is_about_own_key(message) {
             return;
         }

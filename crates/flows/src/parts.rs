@@ -56,7 +56,8 @@ pub struct OpenPart {
 impl Parts {
     /// `None` for a step that is only about the flow as a whole. Without its own key, a flow is about that of its first event.
     pub(crate) fn of(step: &Expected, matching: &Matching<'_>) -> Option<Self> {
-        let (lineage, total) = (matching.lineage, matching.parts.len());
+        let lineage = matching.lineage;
+        let total = matching.parts.len();
         let earliest = matching.open().map(|(_, part)| part.since_ms).min()?;
         let mut seen = HashSet::new();
         let keys = matching.parts.iter().map(|part| lineage.keys[part.event]);
@@ -65,7 +66,8 @@ impl Parts {
             return None;
         }
         let open_part = |(number, part): (usize, &Part)| {
-            let (event, key) = (&lineage.events[part.event], lineage.keys[part.event]);
+            let event = &lineage.events[part.event];
+            let key = lineage.keys[part.event];
             let summary = if event.phrase.is_empty() { String::new() } else { format!(" ({})", event.phrase) };
             let name = match key {
                 OWN => format!("#{}{summary}", number + 1),

@@ -30,7 +30,8 @@ impl Expected {
     /// Matches its parts again. `ends` are the flow's terminal events.
     pub(crate) fn matching<'a>(&'a self, lineage: &'a Lineage<'a>, ends: &'a [String]) -> Matching<'a> {
         let opener = |at: usize| self.because_of.get(at).map(String::as_str);
-        let (after, given) = (opener(0).unwrap_or_default(), opener(1));
+        let after = opener(0).unwrap_or_default();
+        let given = opener(1);
         Matching::new(lineage, Rule { after, given, expect: &self.expect, owner: &self.owner, ends })
     }
 

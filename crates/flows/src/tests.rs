@@ -60,7 +60,8 @@ impl Story {
     }
 
     fn add(&mut self, name: &str, key: &str, cause: u64) -> u64 {
-        let (sequence, event_type) = (self.0.len() as u64 + 1, format!("{name}.v1").parse::<EventType>().unwrap());
+        let sequence = self.0.len() as u64 + 1;
+        let event_type = format!("{name}.v1").parse::<EventType>().unwrap();
         let metadata = Metadata {
             id: Uuid::from_u128(sequence.into()),
             source: format!("urn:mesh:{}", event_type.domain),

@@ -135,7 +135,8 @@ impl Timeline {
 
     /// Whether each occurrence of an effect has its undo, matched as the answers of a step are.
     pub fn is_undone(&self, effect: &str, undo: &str) -> bool {
-        let (lineage, expect) = (Lineage::new(self.flow_id, &self.events), [undo.to_owned()]);
+        let lineage = Lineage::new(self.flow_id, &self.events);
+        let expect = [undo.to_owned()];
         let rule =
             Rule { after: effect, given: None, expect: &expect, owner: service_of(undo), ends: &self.ended_with };
         Matching::new(&lineage, rule).open().count() == 0

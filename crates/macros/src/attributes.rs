@@ -225,7 +225,8 @@ fn effect(meta: &ParseNestedMeta<'_>) -> Result<Role> {
 fn upcast(meta: &ParseNestedMeta<'_>) -> Result<(u16, Path, Span)> {
     let form = form("upcast");
     let message = format!("an upcast names the older major version and a function: write `{form}`");
-    let (mut from, mut with) = (None::<LitInt>, None);
+    let mut from = None::<LitInt>;
+    let mut with = None;
     if meta.input.peek(token::Paren) {
         meta.parse_nested_meta(|inner| {
             if inner.path.is_ident("from") {

@@ -21,7 +21,8 @@ const NO_GIVE_UP: &str = "`give_up_after` needs a function to run: add `give_up 
                           `async fn abandon(tx: &mut Tx, event: TripRequested, gave_up: GaveUp) -> Result<Handled, Failure>`";
 
 pub(crate) fn expand(arguments: TokenStream, function: TokenStream) -> Result<TokenStream> {
-    let (arguments, function) = (Arguments::parse(arguments, &USAGE)?, Function::parse(function, &USAGE)?);
+    let arguments = Arguments::parse(arguments, &USAGE)?;
+    let function = Function::parse(function, &USAGE)?;
     let [_, input_type] = &function.parameters[..] else { return Err(function.unfit) };
     let Some((input_type, output_type)) = shared(input_type).zip(function.output()) else {
         return Err(function.unfit);
@@ -34,7 +35,8 @@ pub(crate) fn expand(arguments: TokenStream, function: TokenStream) -> Result<To
     let input = quote!(::sagamesh::derived::FromReceived::from_received(#received));
     let record = arguments.item("record", |record| quote_spanned!(record.span()=> #record(#tx, #input, #output)));
     let record = record.ok_or_else(|| Error::new(Span::call_site(), NO_RECORD))?;
-    let (declaration, pacing) = (arguments.declaration(), arguments.pacing());
+    let declaration = arguments.declaration();
+    let pacing = arguments.pacing();
     let concurrency = arguments.item("concurrency", |calls| {
         quote! {
             fn concurrency(&self) -> ::core::num::NonZeroUsize {
@@ -43,7 +45,8 @@ pub(crate) fn expand(arguments: TokenStream, function: TokenStream) -> Result<To
         }
     });
     let failure = quote!(::sagamesh::Failure);
-    let (called, handled) = (future(output_type, &failure), future(quote!(::sagamesh::Handled), &failure));
+    let called = future(output_type, &failure);
+    let handled = future(quote!(::sagamesh::Handled), &failure);
     let give_up = give_up(&arguments, &handled)?;
     let items = quote! {
         type Event = #event_type;

@@ -13,7 +13,9 @@ pub(crate) fn event(input: &DeriveInput) -> Result<TokenStream> {
     let Attributes { domain, name, key, major, revision, roles, marks, upcasts, also_published } =
         Attributes::parse(input)?;
     let key = fields::key(&fields, &key)?;
-    let (ident, key_ident, key_name) = (&input.ident, key.ident, &key.json_name);
+    let ident = &input.ident;
+    let key_ident = key.ident;
+    let key_name = &key.json_name;
     // With the span of the type, a key that is not `Display` is reported at its field.
     let key_text = quote_spanned!(key.ty.span()=> ::std::string::ToString::to_string);
     let personal = fields.iter().filter(|field| field.personal).map(|field| &field.json_name);

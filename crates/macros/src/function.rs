@@ -77,7 +77,8 @@ impl Arguments {
 
     /// The items that every handler has.
     pub(crate) fn declaration(&self) -> TokenStream {
-        let (name, publishes) = (&self.name, self.publishes.iter());
+        let name = &self.name;
+        let publishes = self.publishes.iter();
         quote! {
             const NAME: &'static str = #name;
             #(const PUBLISHES: ::sagamesh::Publishes = #publishes;)*
@@ -138,7 +139,8 @@ impl Function {
 
     /// Calls the function from a method of the struct.
     pub(crate) fn call(&self, arguments: &TokenStream) -> TokenStream {
-        let (name, field) = (&self.item.sig.ident, self.field.as_ref().map(|_| quote!(&self.0,)));
+        let name = &self.item.sig.ident;
+        let field = self.field.as_ref().map(|_| quote!(&self.0,));
         quote_spanned!(self.item.sig.output.span()=> #name(#field #arguments))
     }
 

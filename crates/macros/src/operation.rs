@@ -25,7 +25,8 @@ pub(crate) const USAGE: Usage = Usage {
 };
 
 pub(crate) fn expand(arguments: TokenStream, function: TokenStream) -> Result<TokenStream> {
-    let (arguments, function) = (Arguments::parse(arguments, &USAGE)?, Function::parse(function, &USAGE)?);
+    let arguments = Arguments::parse(arguments, &USAGE)?;
+    let function = Function::parse(function, &USAGE)?;
     let Some((tx_type, rest)) = function.parameters.split_first() else { return Err(function.unfit) };
     let path_type = rest.first().and_then(|first| inside("Path", first));
     let (tx_type, body_type) = match (exclusive(tx_type), &rest[usize::from(path_type.is_some())..]) {
@@ -41,7 +42,8 @@ pub(crate) fn expand(arguments: TokenStream, function: TokenStream) -> Result<To
     let call = function.call(&quote!(#tx #(, #inputs)*));
     let path_type = path_type.map_or(quote!(()), ToTokens::to_token_stream);
     let body_type = body_type.map_or(quote!(::sagamesh::http::NoBody), ToTokens::to_token_stream);
-    let (declaration, hooks) = (arguments.declaration(), hooks(&arguments));
+    let declaration = arguments.declaration();
+    let hooks = hooks(&arguments);
     let flags = ["only_publishes", "shares_transactions", "recorded"].map(|option| arguments.flag(option));
     let personal = arguments.item("personal", |names| quote!(const PERSONAL: &'static [&'static str] = &#names;));
     let secret = arguments.item("secret", |names| quote!(const SECRET: &'static [&'static str] = &#names;));

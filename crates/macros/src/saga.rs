@@ -131,7 +131,8 @@ fn step(state: &Type, method: &Signature, arguments: &StepArguments, event: &Typ
             }
         }
     });
-    let (ident, Input { prepared, passed }) = (&method.ident, input);
+    let ident = &method.ident;
+    let Input { prepared, passed } = input;
     let passed = quote!(state, context, #passed);
     let call = quote_spanned!(method.span()=> <#state>::#ident(#passed));
     let (kind, visit, context, output, body) = match (&method.asyncness, &method.output) {

@@ -14,7 +14,8 @@ pub(crate) const USAGE: Usage = Usage {
 };
 
 pub(crate) fn expand(arguments: TokenStream, function: TokenStream) -> Result<TokenStream> {
-    let (arguments, function) = (Arguments::parse(arguments, &USAGE)?, Function::parse(function, &USAGE)?);
+    let arguments = Arguments::parse(arguments, &USAGE)?;
+    let function = Function::parse(function, &USAGE)?;
     let [context_type, input_type] = &function.parameters[..] else { return Err(function.unfit) };
     let Some(context_type) = exclusive(context_type).filter(|_| !matches!(input_type, Type::Reference(_))) else {
         return Err(function.unfit);
@@ -26,7 +27,8 @@ pub(crate) fn expand(arguments: TokenStream, function: TokenStream) -> Result<To
     };
     let reports_nothing = matches!(function.output(), Some(Type::Tuple(tuple)) if tuple.elems.is_empty());
     let call = if reports_nothing { as_effect(&call) } else { call };
-    let (declaration, pacing) = (arguments.declaration(), arguments.pacing());
+    let declaration = arguments.declaration();
+    let pacing = arguments.pacing();
     let shares_transactions = arguments.flag("shares_transactions");
     let read_model = arguments.item(
         "read_model",

@@ -214,7 +214,8 @@ async fn the_tour_works_as_written_up_to_its_first_edit() {
     let page = fs::read_to_string(checkout("docs/tour.md")).unwrap();
     let blocks = rig::page::blocks(&page);
     let first_with = |text| blocks.iter().position(|block| block.code.contains(text)).unwrap();
-    let (addition, capture) = (first_with("dev add"), first_with("mesh capture"));
+    let addition = first_with("dev add");
+    let capture = first_with("mesh capture");
     let edit = blocks.iter().position(|block| block.language == "diff").unwrap();
 
     let mut reader = Reader::in_the_checkout();
@@ -357,7 +358,8 @@ async fn every_documented_command_runs(dev: &Dev, letter: &str) {
             let arguments: Vec<String> = command[1..].iter().map(known).collect();
             let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
             let output = dev.run(&arguments).await;
-            let (page, command) = (page.display(), command.join(" "));
+            let page = page.display();
+            let command = command.join(" ");
             assert!(matches!(output.code, 0 | 1), "{page}: {command}: {}", output.err);
             answered += 1;
         }

@@ -47,8 +47,8 @@ impl Site {
         };
         let services = [start("shop").await, start("risk").await];
         project.until("doctor", |ran| ran.out.matches("1 of 1 replicas").count() == 2).await;
-        let (url, mut load) =
-            (postgres.url_for("shop", "shop"), project.command(project.root.join(".venv/bin/python")));
+        let url = postgres.url_for("shop", "shop");
+        let mut load = project.command(project.root.join(".venv/bin/python"));
         load.args(["manage.py", "loaddata", "catalogue.json"]).env("MESH_DATABASE_URL", &url);
         expect(0, load).await;
         Self {

@@ -96,7 +96,8 @@ async fn ready(State(observer): State<Observer>) -> Result<&'static str, Error> 
 }
 
 async fn metrics(State(observer): State<Observer>) -> Result<impl IntoResponse, Error> {
-    let (categories, parts) = (observer.store.categories().await?, observer.store.overdue_parts().await?);
+    let categories = observer.store.categories().await?;
+    let parts = observer.store.overdue_parts().await?;
     let text = observer.metrics.render(&observer.status(), &categories, &parts);
     Ok(([(CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], text))
 }

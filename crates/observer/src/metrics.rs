@@ -67,7 +67,8 @@ impl Metrics {
         add(LIVE, &[], f64::from(status.state == Freshness::Live));
         add(LAG, &[], status.behind as f64);
         for Counted { category, flows, .. } in categories {
-            let (kind, state) = (("kind", category.kind.as_deref().unwrap_or_default()), ("state", &*category.state));
+            let kind = ("kind", category.kind.as_deref().unwrap_or_default());
+            let state = ("state", &*category.state);
             add(FLOWS, &[kind, state], *flows as f64);
             let service = ("service", category.service.as_deref().unwrap_or_default());
             if let Some(cause) = category.overdue_cause() {

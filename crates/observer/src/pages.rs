@@ -48,7 +48,8 @@ async fn overview(State(observer): State<Observer>, page: Page) -> Response {
     page.show("overview.html", async {
         let summary = observer.overview().await?;
         let minutes = &summary.minutes;
-        let (rate, latency) = (plot::rate(minutes), plot::latency(minutes));
+        let rate = plot::rate(minutes);
+        let latency = plot::latency(minutes);
         Ok(context! { summary => Serde(&summary), rate => Serde(rate), latency => Serde(latency) })
     })
     .await

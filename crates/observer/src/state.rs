@@ -162,7 +162,8 @@ impl Observer {
         flow: Option<Uuid>,
         timeout: Duration,
     ) -> (Vec<Summary>, bool) {
-        let (mut letters, mut is_complete) = (Vec::new(), true);
+        let mut letters = Vec::new();
+        let mut is_complete = true;
         // Read apart, so that the parked backlog of a paused subscriber hides no dead ones.
         for state in [StateFilter::Dead, StateFilter::Parked] {
             let mut cursor = None;

@@ -142,7 +142,8 @@ async fn explain(observer: Observer) -> More {
     if observer.status().state != Freshness::Live {
         return Ok(false);
     }
-    let (now, model) = (clock::now(), observer.model());
+    let now = clock::now();
+    let model = observer.model();
     let flows = observer.store.to_explain(now, EXPLAINED_AT_ONCE).await?;
     if flows.is_empty() {
         return Ok(false);

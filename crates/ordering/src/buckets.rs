@@ -25,11 +25,13 @@ impl Buckets {
         let mut bids: Vec<(usize, usize)> =
             (0..replicas.len()).flat_map(|bidder| (0..BUCKETS).map(move |bucket| (bidder, bucket))).collect();
         bids.sort_by_cached_key(|(bidder, bucket)| Sha256::digest(format!("{}.{bucket}", replicas[*bidder])));
-        let (mut shares, mut free) = (vec![Self::NONE; replicas.len()], Self::ALL);
+        let mut shares = vec![Self::NONE; replicas.len()];
+        let mut free = Self::ALL;
         for most in [BUCKETS / replicas.len(), BUCKETS.div_ceil(replicas.len())] {
             for &(bidder, bucket) in &bids {
                 if free.contains(bucket) && shares[bidder].len() < most {
-                    (shares[bidder], free) = (shares[bidder] | Self::only(bucket), free - Self::only(bucket));
+                    shares[bidder] = shares[bidder] | Self::only(bucket);
+                    free = free - Self::only(bucket);
                 }
             }
         }

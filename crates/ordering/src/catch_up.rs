@@ -119,7 +119,8 @@ async fn floor<S: Source>(source: &S, consumer: &Consumer, until: u64) -> Result
         Start::Sequence(first) => Ok(first.saturating_sub(1)),
         Start::Time(time) => last_before(source, ">", time, until).await,
         Start::LastBefore(time) => {
-            let (mut last, end) = (0, last_before(source, ">", time, u64::MAX).await?);
+            let mut last = 0;
+            let end = last_before(source, ">", time, u64::MAX).await?;
             for (_, subject) in subjects {
                 last = last.max(last_before(source, subject, time, end).await?);
             }
@@ -146,7 +147,8 @@ async fn read_subject<S: Source>(
 /// The sequence of the last message on `subject`, up to the sequence `until`, that was stored before `time`; 0 if there is none.
 async fn last_before<S: Source>(source: &S, subject: &str, time: SystemTime, until: u64) -> Result<u64, S::Error> {
     // The answer is `found`, or lies between `found` and `beyond`.
-    let (mut found, mut beyond) = (0, until.saturating_add(1));
+    let mut found = 0;
+    let mut beyond = until.saturating_add(1);
     while found + 1 < beyond {
         let middle = u64::midpoint(found, beyond);
         match source.next(subject, middle).await? {

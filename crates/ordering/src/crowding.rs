@@ -88,7 +88,8 @@ mod tests {
 
     /// The sequences that one replica with a window of 100 parks once its patience has ended.
     fn parked(lanes: &mut Lanes<Numbered>, may_park: impl Fn(&Numbered) -> bool) -> Vec<u64> {
-        let (mut crowding, now) = (Crowding::new(100), Instant::now());
+        let mut crowding = Crowding::new(100);
+        let now = Instant::now();
         crowding.relieve(lanes, BUCKETS, &may_park, now);
         assert!(lanes.start_parking(&may_park).is_empty(), "a burst is not parked");
         crowding.relieve(lanes, BUCKETS, &may_park, now + PATIENCE);

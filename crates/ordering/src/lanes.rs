@@ -118,7 +118,8 @@ impl<M: Message> Lanes<M> {
 
     fn run(&mut self, key: &str, turn: Option<Option<i64>>, count: usize) -> Vec<M> {
         let Some(lane) = self.lanes.get_mut(key) else { return Vec::new() };
-        (lane.is_running, lane.turn) = (true, turn);
+        lane.is_running = true;
+        lane.turn = turn;
         self.running += 1;
         self.waiting -= count;
         self.held -= if lane.has_failed { count } else { 0 };
@@ -166,7 +167,8 @@ impl<M: Message> Lanes<M> {
         self.waiting += unsettled.len();
         self.held -= lane.held();
         unsettled.into_iter().rev().for_each(|message| lane.queue.push_front(message));
-        (lane.is_running, lane.has_failed) = (false, has_failed.unwrap_or(lane.has_failed));
+        lane.is_running = false;
+        lane.has_failed = has_failed.unwrap_or(lane.has_failed);
         self.held += lane.held();
         if lane.queue.is_empty() {
             self.lanes.remove(key);
@@ -253,7 +255,8 @@ impl<M: Message> Lanes<M> {
         for key in picked {
             let Some(lane) = self.lanes.get_mut(&key) else { continue };
             if !lane.is_crowding && lane.queue.front().is_some_and(&may_park) {
-                (lane.is_crowding, has_picked) = (true, true);
+                lane.is_crowding = true;
+                has_picked = true;
                 self.to_park.extend((!lane.is_running).then_some(key));
             }
         }

@@ -44,7 +44,8 @@ impl Progress {
 
     /// Makes the next read of every bucket begin at the consumer's acknowledgement floor.
     pub(crate) fn forget(&mut self) {
-        (self.live, self.complete) = (Buckets::NONE, [0; BUCKETS]);
+        self.live = Buckets::NONE;
+        self.complete = [0; BUCKETS];
     }
 
     /// Records that the consumer delivers everything anew, so that no event counts as interrupted.
@@ -56,7 +57,8 @@ impl Progress {
     /// Records a read up to `until`. The buckets go live if no delivery was missed since.
     pub(crate) fn read(&mut self, buckets: Buckets, until: u64, is_live: bool) {
         for bucket in buckets.iter() {
-            (self.complete[bucket], self.interrupted[bucket]) = (until, 0);
+            self.complete[bucket] = until;
+            self.interrupted[bucket] = 0;
         }
         if is_live {
             self.live = self.live | buckets;
@@ -125,7 +127,8 @@ mod tests {
     #[test]
     fn a_death_still_counts_if_its_bucket_is_handed_over_before_it_was_read() {
         // Both replicas restart. The first takes every bucket, and has read only one when the second joins.
-        let (mut first, mut second) = (Progress::new(100), Progress::new(120));
+        let mut first = Progress::new(100);
+        let mut second = Progress::new(120);
         first.read(Buckets::only(1), 100, true);
         second.follow(Buckets::ALL, &[0; BUCKETS], first.interrupted());
         assert_eq!(may_have_run(&second, [(1, 60), (2, 60), (2, 110)]), [false, true, false]);

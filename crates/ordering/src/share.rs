@@ -170,7 +170,8 @@ impl<M: Message> Share<M> {
         now: Instant,
     ) -> Update<M> {
         if now >= self.next_beat {
-            (self.next_beat, self.must_announce) = (now + BEAT_EVERY, true);
+            self.next_beat = now + BEAT_EVERY;
+            self.must_announce = true;
             self.progress.orphaned(self.group.tick(), self.sequencer.reached());
         }
         if self.sequencer.lost_at().is_some_and(|at| at <= now) {
@@ -204,7 +205,9 @@ impl<M: Message> Share<M> {
         if let Asking::Events(buckets) = &mut self.asking {
             *buckets = *buckets & owned;
         }
-        (self.owned, self.releasing, self.must_announce) = (owned, (self.releasing | self.owned) - owned, true);
+        self.releasing = (self.releasing | self.owned) - owned;
+        self.owned = owned;
+        self.must_announce = true;
     }
 
     /// Drops the queued messages of buckets that have another owner now.
@@ -252,7 +255,8 @@ impl<M: Message> Share<M> {
             self.asking = Asking::Position { asked_at: now, latest: self.sequencer.latest(), arrived: Vec::new() };
             return Some(Request::Locate);
         }
-        let (buckets, until) = (self.owned - self.progress.live(), self.sequencer.reached());
+        let buckets = self.owned - self.progress.live();
+        let until = self.sequencer.reached();
         if buckets.is_empty() {
             self.asking = Asking::Nothing(None);
             return None;
@@ -278,7 +282,8 @@ impl<M: Message> Share<M> {
         if position.number < *latest {
             return self.failed(lanes, now);
         }
-        let (asked_at, arrived) = (*asked_at, std::mem::take(arrived));
+        let asked_at = *asked_at;
+        let arrived = std::mem::take(arrived);
         self.start_chain(position, asked_at);
         self.deliver_all(arrived, lanes);
     }
@@ -296,7 +301,8 @@ impl<M: Message> Share<M> {
         }
         // Messages beyond the position were delivered before a rewind. They would pass the events that are delivered again.
         self.fenced.retain(|sequence, _| *sequence <= position.sequence);
-        (self.sequencer, self.asking) = (Sequencer::new(position, asked_at), Asking::Nothing(None));
+        self.sequencer = Sequencer::new(position, asked_at);
+        self.asking = Asking::Nothing(None);
     }
 
     /// Answers [`Request::Read`]: queues the events that were read and the deliveries that were kept back, in stream order.
@@ -363,7 +369,8 @@ mod tests {
     /// A newcomer does not listen first if it looks at the consumer between two pull requests of the holder.
     #[test]
     fn a_handover_costs_no_attempt_if_the_newcomer_has_no_earlier_announcement() {
-        let (begun, position) = (Instant::now(), |sequence| ConsumerPosition { number: sequence, sequence });
+        let begun = Instant::now();
+        let position = |sequence| ConsumerPosition { number: sequence, sequence };
         let mut holder = Share::new(Uuid::nil(), position(0), false, begun);
         update(&mut holder, begun);
         let now = begun + BEAT_EVERY;

@@ -31,7 +31,8 @@ pub fn of_users(users: &[User]) -> Value {
 
 /// Like [`of_users`], from names and permissions.
 pub fn section<'a>(users: impl Iterator<Item = (&'a str, &'a Permissions)>) -> Value {
-    let (mut accounts, mut exports) = (json!({}), Vec::new());
+    let mut accounts = json!({});
+    let mut exports = Vec::new();
     for (service, permissions) in users.filter(|(name, permissions)| account_of(name, permissions) != HUB) {
         let mut imports = Vec::new();
         for (kind, subject) in imported(service, permissions) {
@@ -58,7 +59,8 @@ pub fn account_of<'a>(user: &'a str, permissions: &Permissions) -> &'a str {
 /// The subjects that cross the border of a service's account: outwards as a `service`, inwards as a `stream`. Its inbox
 /// stays inside, as does a subject in both lists, over which its replicas talk to each other.
 fn imported<'a>(service: &str, permissions: &'a Permissions) -> Vec<(&'static str, &'a str)> {
-    let (publish, subscribe) = (&permissions.publish.allow, &permissions.subscribe.allow);
+    let publish = &permissions.publish.allow;
+    let subscribe = &permissions.subscribe.allow;
     let inbox = format!("{}.", inbox_prefix(service));
     let mut imported = vec![("service", ACCOUNT_INFO)];
     for (kind, subjects, opposite) in [("service", publish, subscribe), ("stream", subscribe, publish)] {

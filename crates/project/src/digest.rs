@@ -34,7 +34,8 @@ const DUMP_START: &str = "--\n-- PostgreSQL database dump";
 /// The files below a folder in a fixed order, without hidden ones, installed packages, and the `excluded` files and folders.
 pub fn files_in(folder: &Path, excluded: &[PathBuf]) -> Vec<PathBuf> {
     let is_own = |entry: &DirEntry| {
-        let (path, name) = (entry.path(), entry.file_name().to_string_lossy());
+        let path = entry.path();
+        let name = entry.file_name().to_string_lossy();
         let is_installed =
             entry.file_type().is_dir() && (SKIPPED.contains(&&*name) || path.join("pyvenv.cfg").exists());
         !name.starts_with('.') && !is_installed && !excluded.iter().any(|it| it == path)

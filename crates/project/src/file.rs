@@ -148,7 +148,8 @@ fn project(file: File, root: &Path) -> Result<Project, Located> {
     demo.seeds = demo.requests.extract_if(.., |request| request.seed).collect();
     let mut checked: Vec<Service> = Vec::new();
     for (name, table) in services {
-        let (span, new) = (name.span(), service(name, table, root)?);
+        let span = name.span();
+        let new = service(name, table, root)?;
         if let Some(problem) = checked.iter().find_map(|other| shared_output(other, &new)) {
             return Err((span, problem));
         }
@@ -201,7 +202,8 @@ fn pools(table: &ServiceTable) -> Result<Option<Pools>, Located> {
 }
 
 fn service(name: Spanned<String>, table: ServiceTable, root: &Path) -> Result<Service, Located> {
-    let (span, name) = (name.span(), name.into_inner());
+    let span = name.span();
+    let name = name.into_inner();
     if !envelope::is_token(&name) {
         let rule = "begin with a lower-case letter, and use at most 32 lower-case letters, digits and _";
         return Err((span, format!("{name:?} cannot name a service: {rule}")));
@@ -230,7 +232,8 @@ fn service(name: Spanned<String>, table: ServiceTable, root: &Path) -> Result<Se
             Program::Command { serve: command(serve)?, migrate: migrate.map(command).transpose()? }
         }
     };
-    let (database, relay) = (table.database.unwrap_or(true), table.relay.filter(|relay| *relay.get_ref()));
+    let database = table.database.unwrap_or(true);
+    let relay = table.relay.filter(|relay| *relay.get_ref());
     if let Some(relay) = relay.as_ref().filter(|_| !database || matches!(program, Program::Cargo(_))) {
         return Err((
             relay.span(),

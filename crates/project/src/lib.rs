@@ -250,7 +250,8 @@ impl Project {
     /// # Errors
     /// A usage error when a file cannot be read.
     pub fn declaration(&self) -> anyhow::Result<Declaration> {
-        let (stream, users) = (self.nats.join("stream.json"), self.nats.join("users.json"));
+        let stream = self.nats.join("stream.json");
+        let users = self.nats.join("users.json");
         let mut side_streams = folder::side_streams(&self.nats.join("streams"))?;
         let stream: Config = if stream.is_file() {
             nats::config::read(&stream)?

@@ -197,7 +197,8 @@ mod tests {
 
     #[test]
     fn team_and_platform_folders_merge_in_any_order() {
-        let (platform, team) = (checkout("nats"), checkout("examples/loyalty/nats"));
+        let platform = checkout("nats");
+        let team = checkout("examples/loyalty/nats");
         let alone = Declaration::load(&platform).unwrap();
         for folders in [[platform.clone(), team.clone()], [team.clone(), platform.clone()]] {
             let mut both = Declaration::load_all(&folders).unwrap();
@@ -210,7 +211,8 @@ mod tests {
 
     #[test]
     fn conflicting_or_incomplete_folders_are_refused() {
-        let (platform, team) = (checkout("nats"), checkout("examples/loyalty/nats"));
+        let platform = checkout("nats");
+        let team = checkout("examples/loyalty/nats");
         let empty = tempfile::tempdir().unwrap();
         for (folders, why) in [
             (vec![team.clone()], "has a stream.json"),

@@ -100,7 +100,8 @@ async fn run_build_commands(services: &[&Service], lock_files: LockFiles) -> any
         let sharing = services.iter().filter(|it| (&it.directory, &it.build) == (&service.directory, &service.build));
         let names = Vec::from_iter(sharing.map(|it| it.name.as_str()));
         let Some(words) = service.build.as_ref().filter(|_| names[0] == service.name) else { continue };
-        let (name, CommandLine { program, arguments }) = (names.join(", "), CommandLine::of(service, words));
+        let name = names.join(", ");
+        let CommandLine { program, arguments } = CommandLine::of(service, words);
         say(format_args!("building {name}"));
         let mut command = Command::new(program);
         command.args(arguments).current_dir(&service.directory).stdin(Stdio::null()).kill_on_drop(true);
@@ -172,8 +173,8 @@ fn launch(service: &Service, directories: &[PathBuf]) -> anyhow::Result<Launch> 
         Program::Cargo(bin) => {
             let Some(program) = directories.iter().map(|directory| directory.join(bin)).find(|file| file.is_file())
             else {
-                let (place, others) =
-                    (directories[0].display(), if directories.len() > 1 { " or on the PATH" } else { "" });
+                let place = directories[0].display();
+                let others = if directories.len() > 1 { " or on the PATH" } else { "" };
                 return Err(Failure::usage(format!("there is no program `{bin}` in {place}{others}: build it first")));
             };
             let migrate = CommandLine { program: program.clone(), arguments: vec!["migrate".to_owned()] };
@@ -234,7 +235,8 @@ impl Workspace {
     }
 
     async fn build(&self, project: &Project, lock_files: LockFiles) -> anyhow::Result<()> {
-        let (binaries, output) = (binaries(project), self.output()?);
+        let binaries = binaries(project);
+        let output = self.output()?;
         // Cargo writes the profile `dev` to `debug/`, and other profiles to a directory of their own name.
         let profile = output.file_name().filter(|name| *name != "debug").unwrap_or(OsStr::new("dev"));
         let mut command = cargo(project);

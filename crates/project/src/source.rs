@@ -124,7 +124,8 @@ mod tests {
     #[test]
     fn an_installation_from_a_path_uses_the_checkout_if_it_exists() {
         let prefix = tempfile::tempdir().unwrap();
-        let (program, checkout) = (prefix.path().join("bin/meshctl"), workspace(prefix.path().join("my mesh")));
+        let program = prefix.path().join("bin/meshctl");
+        let checkout = workspace(prefix.path().join("my mesh"));
         record(prefix.path(), &format!("path+file://{}/my%20mesh/crates/meshctl", prefix.path().display()));
         assert_eq!(find(&program, None), Some(Source::Checkout(checkout.clone())));
         fs::remove_dir_all(checkout).unwrap();
@@ -142,7 +143,8 @@ mod tests {
     #[test]
     fn the_executables_checkout_wins_over_the_working_directory() {
         let root = tempfile::tempdir().unwrap();
-        let (built, here) = (workspace(root.path().join("built")), workspace(root.path().join("here")));
+        let built = workspace(root.path().join("built"));
+        let here = workspace(root.path().join("here"));
         let inside = here.join("crates/mesh");
         assert_eq!(find(&built.join("target/debug/meshctl"), Some(&inside)), Some(Source::Checkout(built)));
         assert_eq!(find(&root.path().join("bin/meshctl"), Some(&inside)), Some(Source::Checkout(here)));

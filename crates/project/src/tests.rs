@@ -29,9 +29,11 @@ fn a_project_loads_with_defaults_in_any_encoding_and_line_ending() {
     let utf_16: Vec<u8> = windows.encode_utf16().flat_map(u16::to_le_bytes).collect();
     for text in [TRAVEL.into(), TRAVEL.replace('\n', "\r").into(), windows.into(), utf_16] {
         let (folder, project) = load(&text);
-        let (root, project) = (folder.path().canonicalize().unwrap(), project.unwrap());
+        let root = folder.path().canonicalize().unwrap();
+        let project = project.unwrap();
         assert_eq!((&project.contracts, &project.nats), (&root.join("contracts"), &root.join("nats")));
-        let (trips, audit) = (project.service("trips").unwrap(), project.service("audit").unwrap());
+        let trips = project.service("trips").unwrap();
+        let audit = project.service("audit").unwrap();
         assert_eq!((&trips.program, trips.port, trips.database), (&Program::Cargo("trips".into()), Some(8081), true));
         assert!(!audit.database);
         let env = audit.dev_environment(Path::new("/run")).unwrap();

@@ -56,7 +56,8 @@ impl Contracts {
         for flow in &capture.flows {
             let line = |event: &StoredEvent| capture.lines.get(&event.id()).copied().unwrap_or_default();
             for event in flow.events.iter().filter(|event| !event.is_act_record()) {
-                let (name, line) = (event.metadata().event_type.to_string(), line(event));
+                let name = event.metadata().event_type.to_string();
+                let line = line(event);
                 // Skip an event that was dead-lettered in production: it may have been captured because it is unreadable.
                 if failed(flow, event) {
                     continue;
@@ -82,7 +83,8 @@ impl Contracts {
             let is_listed =
                 capture.header.iter().flat_map(|header| &header.gaps).any(|gap| gap.flows.contains(&flow.id));
             if let Some(orphan) = flow.orphans().next().filter(|_| !is_listed) {
-                let (line, name) = (line(orphan), &orphan.metadata().event_type);
+                let line = line(orphan);
+                let name = &orphan.metadata().event_type;
                 findings.gaps.push(format!("line {line}: the cause of {name} is not in the file"));
             }
         }

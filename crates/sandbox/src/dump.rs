@@ -68,7 +68,8 @@ impl Dump {
         database: &str,
         scratch: &Path,
     ) -> anyhow::Result<Template> {
-        let (service, file) = (self.service(), self.0.file.display());
+        let service = self.service();
+        let file = self.0.file.display();
         say(format_args!("restoring {service} from {file}"));
         let mut template = Template::restore(&Archive { dump: self, postgres, scratch }, database).await?;
         if template.roles.serving != template.roles.owner {

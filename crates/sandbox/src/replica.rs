@@ -227,7 +227,8 @@ impl Replica {
     pub async fn ready(&self, http: &reqwest::Client) -> anyhow::Result<()> {
         let process = self.process();
         let url = format!("http://{}/readyz", self.port.address());
-        let (begun, serves_http) = (Instant::now(), self.plan.is_relay || self.plan.launch.service.serves_http());
+        let begun = Instant::now();
+        let serves_http = self.plan.is_relay || self.plan.launch.service.serves_http();
         let answer = wait::until("an answer of /readyz", READY_WITHIN, || async {
             if let Some(status) = process.exit_status() {
                 return Ok(Err(anyhow::anyhow!("{} ended with {status}:\n{}", process.name(), self.recent_log())));

@@ -233,7 +233,8 @@ impl Servers {
         };
         plan.env.push((DIGEST_VARIABLE.into(), self.inputs[name].digest.clone().into()));
         if let Some(postgres) = self.postgres.as_ref().filter(|_| launch.service.database) {
-            let (previous, database) = (self.database(name, self.runs - 1), self.database(name, self.runs));
+            let previous = self.database(name, self.runs - 1);
+            let database = self.database(name, self.runs);
             postgres.execute(&format!("drop database if exists {previous} with (force)")).await?;
             let Roles { owner, serving } = self.roles(name);
             match self.templates.get(name) {
@@ -278,7 +279,8 @@ impl Servers {
 
     /// Makes the mesh discoverable by other commands, like a `dev` run, until the returned lock is dropped.
     pub async fn announce(&self, mesh: &SteppedMesh) -> anyhow::Result<(RunningSandbox, RunLock)> {
-        let (state_dir, record) = (self.directory.path().to_owned(), record(&mesh.nats, &mesh.replicas)?);
+        let state_dir = self.directory.path().to_owned();
+        let record = record(&mesh.nats, &mesh.replicas)?;
         let lock = StateDir::new(&state_dir).lock().await?;
         lock.publish(&record)?;
         Ok((RunningSandbox { state_dir, record }, lock))

@@ -102,7 +102,8 @@ async fn replace(connection: &mut PgConnection, table: &Table, stored: &Columns,
     let layout = table.layout();
     let names = present_names(stored, &layout);
     let renamed = |row: &Value| Value::from_iter(names.iter().map(|(old, new)| (*new, row[*old].clone())));
-    let (mut columns, mut values) = (Vec::new(), Vec::new());
+    let mut columns = Vec::new();
+    let mut values = Vec::new();
     for column in table.columns.iter() {
         if names.values().any(|name| *name == column.name) {
             values.push(stored_value(column));

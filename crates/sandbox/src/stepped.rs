@@ -76,7 +76,8 @@ impl SteppedMesh {
     /// Waits until a service is ready. Returns its description if it can be stepped, and `None` if it pulls from its consumer
     /// or has none.
     async fn ready(&self, replica: &Replica) -> anyhow::Result<Option<Description>> {
-        let (name, begun) = (replica.service(), Instant::now());
+        let name = replica.service();
+        let begun = Instant::now();
         let ready = wait::until(name, READY_WITHIN, || async {
             if let Some(status) = replica.process().exit_status() {
                 return Ok(Err(anyhow::anyhow!("{name} ended with {status}:\n{}", replica.recent_log())));
@@ -195,7 +196,8 @@ impl Sandbox for SteppedMesh {
     }
 
     async fn inject(&mut self, event: &StoredEvent) -> anyhow::Result<()> {
-        let (raw, mut headers) = (event.raw(), async_nats::HeaderMap::new());
+        let raw = event.raw();
+        let mut headers = async_nats::HeaderMap::new();
         raw.headers.iter().for_each(|(name, value)| headers.append(name.as_str(), value.as_str()));
         let published = self.injector.publish_with_headers(raw.subject.clone(), headers, raw.body.clone().into());
         published.await?.await.with_context(|| format!("cannot publish {}", event.metadata().event_type)).map(drop)

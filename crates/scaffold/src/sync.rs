@@ -134,7 +134,8 @@ impl SyncFiles {
         mut services: Vec<ServiceDescription>,
         described: Vec<Described>,
     ) -> anyhow::Result<Report> {
-        let (mut plan, mut all_samples) = (Plan::new(&project.root), Samples::new());
+        let mut plan = Plan::new(&project.root);
+        let mut all_samples = Samples::new();
         library::version_warnings(&described).iter().for_each(say);
         for Described { service, file, text, samples, warnings, .. } in described {
             for warning in warnings {
@@ -229,7 +230,9 @@ impl Report {
     /// A hint with the command that removes the leftovers, if there are any.
     pub(crate) fn leftovers(&self) -> Option<String> {
         (!self.leftovers.is_empty()).then(|| {
-            let (file, names, flags) = (project::FILE, self.leftovers.join(", "), self.leftovers.join(" --remove "));
+            let file = project::FILE;
+            let names = self.leftovers.join(", ");
+            let flags = self.leftovers.join(" --remove ");
             format!("{file} no longer lists {names}: remove their generated files with `meshctl sync --remove {flags}`")
         })
     }

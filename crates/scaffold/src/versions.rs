@@ -32,7 +32,8 @@ pub(crate) enum Status {
 pub(crate) fn of(all: &[ContractFiles]) -> anyhow::Result<Versions> {
     let mut versions = Versions::new();
     for files in all {
-        let (folder, retired) = (ContractFolder::of(files)?, files.retired()?);
+        let folder = ContractFolder::of(files)?;
+        let retired = files.retired()?;
         for newest in folder.events().into_iter().filter_map(|(event, major)| folder.newest(event, major)) {
             let event_type: EventType = newest.type_name().parse()?;
             let mut published = folder.catalogue.services.iter().flat_map(|entry| &entry.events);

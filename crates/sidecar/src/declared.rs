@@ -27,7 +27,8 @@ struct Schema {
 
 /// Returns the schemas, and the rows of `mesh.declared_event`. `file` is where the declarations come from, if from a file.
 pub(crate) fn read(declared: &Subscribers, file: Option<&str>) -> anyhow::Result<(Schemas, Value)> {
-    let (mut rows, mut validators) = (Vec::new(), BTreeMap::new());
+    let mut rows = Vec::new();
+    let mut validators = BTreeMap::new();
     for (event_type, emitters) in declared.emitters() {
         let copy = file.map(|file| schema_path(Path::new(file), event_type)).filter(|path| path.is_file());
         let schema: Option<Value> = copy.map(|path| read_json(&path)).transpose()?;

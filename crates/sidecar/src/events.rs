@@ -36,7 +36,8 @@ pub(crate) fn read(headers: &HeaderMap, body: &[u8]) -> anyhow::Result<Vec<Reply
     if let Some(encoding) = encoding(headers).filter(|_| !body.is_empty()) {
         bail!("the program's reply has `Content-Encoding: {encoding:.40}`: turn compression off for this route");
     }
-    let (body, structured_type) = (text::plain(body), structured_type(headers));
+    let body = text::plain(body);
+    let structured_type = structured_type(headers);
     if let Some(other) = structured_type.as_ref().filter(|it| it.contains('+') && !it.ends_with("+json")) {
         bail!("the program's reply is {other:.80}: send application/cloudevents+json");
     }

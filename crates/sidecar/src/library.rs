@@ -42,7 +42,8 @@ impl Program for LibraryProgram {
             let request = self.webhook.clients.unpooled.request(method.parse()?, below(&self.webhook.url, &target)?);
             let request = media_type.into_iter().fold(request, |request, it| request.header(CONTENT_TYPE, it));
             let response = request.header("mesh-rerun", rerun).body(body).send().await?;
-            let (status, text) = (response.status().as_u16(), response.text().await?);
+            let status = response.status().as_u16();
+            let text = response.text().await?;
             // The beginning of a page says nothing about its error.
             let text = if text.trim_start().starts_with('<') { "" } else { text.trim() };
             Ok((status, text.replace(char::is_control, " ").chars().take(EXCERPT_CHARS).collect()))

@@ -66,7 +66,8 @@ pub(crate) fn read(service: &str, variable: impl Fn(&str) -> Option<String>) -> 
         Sender { program, signer, health: health.transpose()?, schemas: schemas.unwrap_or_default(), is_replay };
     let offers = declared.offered.iter().map(|offered| sender.schemas.offer(offered)).collect();
     let personal = declared.personal().map(|name| &*name.clone().leak()).collect();
-    let (mut subscribers, mut of_library) = (Vec::new(), Vec::new());
+    let mut subscribers = Vec::new();
+    let mut of_library = Vec::new();
     for subscriber in std::mem::take(&mut declared.subscribers) {
         if declared.is_of_library(&subscriber) {
             of_library.push(sender.remote(library::kind(&declared, &subscriber), subscriber)?);
@@ -99,7 +100,8 @@ impl Sender {
         // Any other subscriber may answer with whatever it likes, such as a provider's own JSON.
         let expects_events = mode == Mode::Reply && !publishes.is_empty();
         let webhook = self.webhook(&name, address, options.policy, expects_events)?;
-        let (is_sandboxed, mut transport) = (webhook.is_own_program, Box::new(webhook) as Box<dyn Transport>);
+        let is_sandboxed = webhook.is_own_program;
+        let mut transport = Box::new(webhook) as Box<dyn Transport>;
         if expects_events {
             transport = Box::new(Checked { transport, schemas: self.schemas.clone() });
         }
@@ -133,7 +135,8 @@ impl Sender {
                 "{name} is not on loopback, so its requests must be signed: set {SECRET_VARIABLE}"
             )));
         }
-        let (clients, signer) = (Clients::new(policy.timeout)?, self.signer.clone());
+        let clients = Clients::new(policy.timeout)?;
+        let signer = self.signer.clone();
         let health = self.health.clone().filter(|_| is_own_program);
         Ok(Webhook { clients, url, signer, is_own_program, health, expects_events })
     }
@@ -172,7 +175,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_program_that_only_publishes_is_asked_only_for_what_it_offers_and_only_if_it_has_an_address() {
-        let (url, sandbox) = ((PROGRAM_VARIABLE, "http://localhost"), (capture::protocol::SANDBOX_VARIABLE, "replay"));
+        let url = (PROGRAM_VARIABLE, "http://localhost");
+        let sandbox = (capture::protocol::SANDBOX_VARIABLE, "replay");
         for (offer, more, is_asked) in [
             ("", &[url, sandbox][..], false),
             ("recorded = true", &[url][..], false),

@@ -83,7 +83,8 @@ fn direct() -> ClientBuilder {
 
 /// Adds a body, with the headers of Standard Webhooks.
 fn signed(request: RequestBuilder, signer: Option<&Signer>, key: Uuid, body: String) -> RequestBuilder {
-    let (id, timestamp) = (key.to_string(), clock::now().as_offset().unix_timestamp());
+    let id = key.to_string();
+    let timestamp = clock::now().as_offset().unix_timestamp();
     let request = match signer {
         Some(signer) => request.header("webhook-signature", signer.sign(&id, timestamp, &body)),
         None => request,
@@ -151,7 +152,8 @@ impl Webhook {
     }
 
     fn unanswered(&self, error: reqwest::Error, is_resend: bool, begun: Instant) -> Failure {
-        let (is_unreachable, error) = (error.is_connect(), anyhow!(error.without_url()));
+        let is_unreachable = error.is_connect();
+        let error = anyhow!(error.without_url());
         if !is_resend && !is_unreachable && self.clients.may_have_reused(begun) {
             return Failure::Retry(error.context(ClosedConnection));
         }

@@ -210,7 +210,8 @@ pub(crate) async fn pgbouncer_for_transactions() -> Result<Tool> {
 /// [`Error::Unavailable`] with the remedy when there is none.
 pub async fn postgres_major(major: u32) -> Result<PostgresPrograms> {
     blocking(move || {
-        let (number, is_pinned) = (major.to_string(), POSTGRES_FORGE.version.starts_with(&format!("{major}.")));
+        let number = major.to_string();
+        let is_pinned = POSTGRES_FORGE.version.starts_with(&format!("{major}."));
         let forge = if is_pinned { POSTGRES_FORGE } else { Forge { version: &number, ..POSTGRES_FORGE } };
         let origins: [&dyn Origin; 3] = [&forge, &debian::Postgres { major: Some(major) }, &POSTGRES_PINNED];
         let origins = if is_pinned { &origins[..] } else { &origins[..2] };

@@ -158,7 +158,8 @@ impl Postgres {
     /// [`Error::Database`].
     pub async fn create_role_database(&self, role: &str, database: &str) -> Result<()> {
         let mut connection = self.connect().await?;
-        let (quoted_role, quoted_database) = (quoted(role), quoted(database));
+        let quoted_role = quoted(role);
+        let quoted_database = quoted(database);
         let role_exists: bool = sqlx::query_scalar("select exists (select from pg_roles where rolname = $1)")
             .bind(role)
             .fetch_one(&mut connection)

@@ -97,7 +97,8 @@ impl ChildProcess {
         if let Some(mut gate) = gate {
             gate.write_all(b"\n").map_err(Error::io(attempt))?;
         }
-        let (name, end_signal) = (program.name, program.end_signal);
+        let name = program.name;
+        let end_signal = program.end_signal;
         Ok(ChildProcess { name, pid, reaper, end_signal, log, log_start, _log_dir: log_dir })
     }
 

@@ -205,7 +205,8 @@ impl Proxy {
     async fn accept(&self) -> Result<()> {
         let address = self.address();
         let listener = TcpListener::bind(address).await.map_err(Error::io(format!("listen on {address}")))?;
-        let (links, mut resets) = (Arc::clone(&self.links), self.resets.subscribe());
+        let links = Arc::clone(&self.links);
+        let mut resets = self.resets.subscribe();
         let task = tokio::spawn(async move {
             // An error here concerns one connection that closed before it was accepted.
             loop {

@@ -164,7 +164,8 @@ impl Smtp {
     /// # Errors
     /// When the file cannot be written.
     pub fn behave(&self, conduct: Option<Conduct>) -> Result<()> {
-        let (file, next) = (self.home.path().join("conduct"), self.home.path().join("conduct.next"));
+        let file = self.home.path().join("conduct");
+        let next = self.home.path().join("conduct.next");
         let written = match conduct {
             // Rename, so that the server never reads a partial file.
             Some(conduct) => fs::write(&next, conduct.json().to_string()).and_then(|()| fs::rename(&next, &file)),

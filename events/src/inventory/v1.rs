@@ -60,7 +60,8 @@ impl From<&super::Shortage> for Shortage {
 pub(super) fn upcast_failed(mut body: Value) -> Result<Value, String> {
     for shortage in body["shortages"].as_array_mut().into_iter().flatten() {
         let fields = shortage.as_object_mut().ok_or("a shortage is not an object")?;
-        let (requested, available) = (count(fields, "requested")?, count(fields, "available")?);
+        let requested = count(fields, "requested")?;
+        let available = count(fields, "available")?;
         let missing = requested.checked_sub(available).filter(|missing| *missing > 0);
         let missing =
             missing.ok_or_else(|| format!("{available} available of {requested} requested is not a shortage"))?;

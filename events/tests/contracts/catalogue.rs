@@ -138,7 +138,8 @@ fn reachable(from: &str, edges: &[(String, String)]) -> BTreeSet<String> {
 /// once per order. There is no other cycle.
 #[test]
 fn every_cycle_declares_a_bound() {
-    let (every, unbounded) = (edges(true), edges(false));
+    let every = edges(true);
+    let unbounded = edges(false);
     let on_cycle = |edges: &[(String, String)]| -> Vec<String> {
         published().into_keys().filter(|event| reachable(event, edges).contains(event)).collect()
     };

@@ -93,9 +93,11 @@ impl Contract for Weighed {
 /// An `Option<T>` has the schema of `T`; the only difference is that it is not in `required`.
 #[test]
 fn an_option_has_the_schema_of_its_type_at_every_level() {
-    let (optional, known) = (declare::<Booked>().schema, declare::<Weighed>().schema);
+    let optional = declare::<Booked>().schema;
+    let known = declare::<Weighed>().schema;
     assert_eq!(optional["required"], json!(["parcel_id"]));
-    let (optional, known) = (&optional["properties"]["content"], &known["properties"]["content"]);
+    let optional = &optional["properties"]["content"];
+    let known = &known["properties"]["content"];
     assert_eq!(optional["properties"], known["properties"]);
     assert_eq!((&optional["type"], &optional["description"]), (&json!("object"), &json!("The contents.")));
     assert_eq!(optional["required"], Value::Null);

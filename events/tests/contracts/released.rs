@@ -134,7 +134,8 @@ fn the_code_knows_every_released_schema() {
             let event = format!("urn:mesh:schema:{}:", event_type.qualified_name());
             let version = id.strip_prefix(&event).and_then(|rest| rest.split_once(':'));
             version.is_some_and(|(major, revision)| {
-                let (major, revision) = (major.parse().unwrap_or(u16::MAX), revision.parse().unwrap_or(u16::MAX));
+                let major = major.parse().unwrap_or(u16::MAX);
+                let revision = revision.parse().unwrap_or(u16::MAX);
                 let read = major == event_type.major || declared.lifts_from.contains(&major);
                 let newest = if major == event_type.major { declared.revision } else { u16::MAX };
                 let version = format!("v{major}/r{revision}.schema.json");
@@ -148,7 +149,8 @@ fn the_code_knows_every_released_schema() {
 #[test]
 fn released_files_are_never_edited_or_removed() {
     bless();
-    let (locked, found) = (lock(&root()), hashes(&root()));
+    let locked = lock(&root());
+    let found = hashes(&root());
     for (name, hash) in &locked {
         assert_eq!(found.get(name), Some(hash), "{name} was edited or removed after its release");
     }

@@ -37,7 +37,8 @@ fn paid() -> PaymentProcessed {
 }
 
 fn refunded() -> RefundIssued {
-    let (payment_id, refund_id) = (Uuid::from_u128(1), Uuid::from_u128(2));
+    let payment_id = Uuid::from_u128(1);
+    let refund_id = Uuid::from_u128(2);
     RefundIssued { order_id: ORDER, payment_id, refund_id, amount: amount(), reason: RefundReason::OrderCancelled }
 }
 
@@ -114,7 +115,8 @@ async fn publish<E: Event>(nats: &Nats, event: &E) {
 /// The declared permissions are enough to consume an event from the stream and write its effect.
 #[tokio::test]
 async fn an_event_is_consumed_with_the_declared_permissions() {
-    let (nats, database) = (nats().await, database().await);
+    let nats = nats().await;
+    let database = database().await;
     let mut config = Config::new(database.url().parse().unwrap(), nats.url());
     config.process.listen = "127.0.0.1:0".parse().unwrap();
     config.process.nats_creds = Some(nats.creds_file("loyalty").unwrap().into());

@@ -148,7 +148,8 @@ async fn an_older_schema_is_refused_and_a_newer_one_is_logged() {
 
 #[tokio::test]
 async fn configuration_errors_are_reported_together() {
-    let (database, nats) = (database(true).await, nats(user(None), Some(&durable())).await);
+    let database = database(true).await;
+    let nats = nats(user(None), Some(&durable())).await;
     let mut mistaken = variables(&database, &nats);
     mistaken.extend([("MESH_NATS_CRED", "secret".to_owned()), ("MESH_RELAY", "outside".to_owned())]);
     let (code, stderr) = refused(&mistaken).await;
@@ -166,7 +167,8 @@ async fn configuration_errors_are_reported_together() {
 /// A correct setup starts, and the declared user lacks no permission.
 #[tokio::test]
 async fn a_correct_setup_starts_without_permission_errors() {
-    let (database, nats) = (database(true).await, nats(user(None), Some(&durable())).await);
+    let database = database(true).await;
+    let nats = nats(user(None), Some(&durable())).await;
     let mut process = loyalty(&[], &variables(&database, &nats)).stdout(Stdio::piped()).spawn().unwrap();
     let mut lines = BufReader::new(process.stdout.take().unwrap()).lines();
     let pulling = async {

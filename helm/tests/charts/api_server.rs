@@ -22,7 +22,8 @@ pub(crate) fn installed(values: &Values) -> String {
     let address = format!("http://{}", listener.local_addr().unwrap());
     RUNTIME.spawn(async move {
         while let Ok((socket, _)) = listener.accept().await {
-            let (mut socket, mut head) = (BufReader::new(socket), String::new());
+            let mut socket = BufReader::new(socket);
+            let mut head = String::new();
             while !head.ends_with("\r\n\r\n") && socket.read_line(&mut head).await.unwrap() > 0 {}
             let found = resource(head.split([' ', '?']).nth(1).unwrap_or_default(), &manifest);
             let (status, body) = found.map_or(("404 Not Found", String::new()), |body| ("200 OK", body.to_string()));

@@ -32,9 +32,11 @@ fn the_order_is_check_migrate_start_apply() {
 #[test]
 fn a_build_is_started_first_with_the_environment_of_its_pods_unless_it_may_need_the_releases_objects() {
     let manifest = service(&["provisioning.service=orders,extraEnv[0].name=REGION,extraEnv[0].value=eu"]).manifest;
-    let (job, pods) = (manifest.the("Job", "shop-start"), manifest.the("Deployment", "shop"));
+    let job = manifest.the("Job", "shop-start");
+    let pods = manifest.the("Deployment", "shop");
     assert_eq!(job.pod()["initContainers"], pods.pod()["initContainers"]);
-    let (start, serve) = (job.container("start"), pods.container("serve"));
+    let start = job.container("start");
+    let serve = pods.container("serve");
     assert_eq!(start["env"][0]["name"], "SAGAMESH_TRY_START");
     assert_eq!(start["env"].as_array().unwrap()[1..], serve["env"].as_array().unwrap()[..]);
     assert_eq!([&start["image"], &start["volumeMounts"]], [&serve["image"], &serve["volumeMounts"]]);
@@ -53,7 +55,8 @@ fn a_plain_job_does_not_take_the_name_of_one_that_exists() {
         let manifest = upgrade(&cluster, "shop", file, "orders.provisioning.service=orders").unwrap();
         Vec::from_iter(manifest.of("Job").into_iter().filter(|job| !job.is_hook()).map(|job| job.name().to_owned()))
     };
-    let (first, again) = (names("other"), names("shop"));
+    let first = names("other");
+    let again = names("shop");
     assert!(first.len() == 2 && first.iter().all(|name| !again.contains(name)), "{first:?} {again:?}");
 }
 
@@ -102,7 +105,8 @@ fn argo_cd_runs_the_plain_jobs_on_every_sync() {
 #[test]
 fn under_argo_cd_the_new_build_starts_with_the_pods_account_once_that_exists() {
     let manifest = service(&[DECLARED]).manifest;
-    let (start, pods) = (manifest.the("Job", "shop-start"), manifest.the("Deployment", "shop"));
+    let start = manifest.the("Job", "shop-start");
+    let pods = manifest.the("Deployment", "shop");
     assert_eq!([&start.pod()["serviceAccountName"], &pods.pod()["serviceAccountName"]], ["shop", "shop"]);
     let apply = manifest.the("Job", "shop-apply");
     for (object, wave) in [(manifest.the("ServiceAccount", "shop"), "-3"), (start, "-2"), (apply, "-1")] {

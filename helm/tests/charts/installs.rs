@@ -30,7 +30,8 @@ fn every_client_reads_the_nats_url_and_ca_from_its_own_secret() {
     let users = [("shop-orders", "orders"), ("shop-notifications", "notifications"), ("shop-mesh-toolbox", "operator")];
     for (name, user) in users {
         let deployment = shop.the("Deployment", name);
-        let (container, secret) = (&deployment.pod()["containers"][0], format!("{user}-nats"));
+        let container = &deployment.pod()["containers"][0];
+        let secret = format!("{user}-nats");
         let url = &Object::variable(container, "MESH_NATS_URL")["valueFrom"]["secretKeyRef"];
         assert_eq!(*url, json!({ "name": secret, "key": "url" }));
         assert_eq!(Object::variable(container, "MESH_NATS_CA")["value"], "/etc/mesh/nats/ca.crt");
@@ -61,7 +62,8 @@ fn the_stream_is_fully_replicated_and_fills_before_the_disks() {
 
 #[test]
 fn unworkable_server_values_are_refused() {
-    let (server, secrets) = ("server.enabled=true", "global.defaultSecrets=true");
+    let server = "server.enabled=true";
+    let secrets = "global.defaultSecrets=true";
     let keys = format!("authorization.publicKeys.operator={{{KEY}}}");
     for (set, why) in [
         (&[server][..], "global.defaultSecrets=true"),

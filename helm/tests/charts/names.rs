@@ -130,7 +130,8 @@ fn two_releases_share_no_object_name() {
             let manifest = super::render_once(helm(), chart, &values).manifest;
             manifest.objects().map(|object| format!("{object:?}")).collect()
         };
-        let (one, other) = (names(super::usual(values.clone())), names(with_longest_release(values)));
+        let one = names(super::usual(values.clone()));
+        let other = names(with_longest_release(values));
         assert!(one.is_disjoint(&other), "{chart}, {case}: {:?}", one.intersection(&other));
     }
 }

@@ -51,8 +51,8 @@ fn the_service_and_the_hook_reach_both_pooler_and_server() {
     let egress = |name| ports(rendering.manifest.the("NetworkPolicy", name).at("/spec/egress")).to_vec();
     assert_eq!(egress("shop"), [(53, "UDP"), (53, "TCP"), (4222, "TCP"), (6432, "TCP"), (5432, "TCP")]);
     assert_eq!(egress("shop-migrate"), [(53, "UDP"), (53, "TCP"), (6432, "TCP"), (5432, "TCP")]);
-    let (policy, hook) =
-        (rendering.manifest.the("NetworkPolicy", "shop-migrate"), rendering.manifest.the("Job", "shop-migrate"));
+    let policy = rendering.manifest.the("NetworkPolicy", "shop-migrate");
+    let hook = rendering.manifest.the("Job", "shop-migrate");
     let weight = |object: &Object| -> i64 {
         object.at("/metadata/annotations/helm.sh~1hook-weight").as_str().unwrap().parse().unwrap()
     };
@@ -68,7 +68,8 @@ fn selects(policy: &Object, labels: &Value) -> bool {
 /// In a default-deny namespace, Jobs and test pods need egress too.
 #[test]
 fn jobs_and_test_pods_get_only_the_egress_they_need() {
-    let (of_service, of_mesh) = (service(&["networkPolicy.enabled=true"]), mesh(&["networkPolicy.enabled=true"]));
+    let of_service = service(&["networkPolicy.enabled=true"]);
+    let of_mesh = mesh(&["networkPolicy.enabled=true"]);
     let names = [(53, "UDP"), (53, "TCP")];
     let check = |rendering: &Rendering, name: &str, labels: &Value, servers: &[(u64, &str)]| {
         let policy = rendering.manifest.the("NetworkPolicy", name);

@@ -38,7 +38,8 @@ fn a_teams_deployment_gets_the_sidecar_the_migrations_and_the_jobs() {
         let manifest = helm.template(chart, &values).unwrap().manifest;
         let deployment = manifest.the("Deployment", "trips");
         assert_eq!(names(&deployment.pod()["initContainers"]), ["migrate", "migrate-program"]);
-        let (app, sidecar) = (deployment.container("app"), deployment.container("mesh"));
+        let app = deployment.container("app");
+        let sidecar = deployment.container("mesh");
         assert_eq!(deployment.container("migrate-program")["image"], app["image"]);
         assert_eq!(sidecar["image"], concat!("registry.example.org/sagamesh/sidecar:", env!("CARGO_PKG_VERSION")));
         assert_eq!(sidecar["command"], json!(["/app", "sidecar", "members"]));

@@ -91,7 +91,8 @@ fn the_age_of_the_stream_is_in_nanoseconds() {
 #[test]
 fn unread_events_are_retained_every_hour_with_the_key_of_the_job() {
     let manifest = mesh(&[]).manifest;
-    let (retain, apply) = (manifest.of("CronJob")[0], manifest.of("Job")[0]);
+    let retain = manifest.of("CronJob")[0];
+    let apply = manifest.of("Job")[0];
     assert_eq!(retain.at("/spec/schedule"), "17 * * * *");
     let container = retain.container("streams");
     assert_eq!(container["args"], json!(["streams", "retain", "--wait", "300"]));
@@ -136,7 +137,8 @@ fn a_teams_consumer_keeps_each_keys_order_unless_it_opts_out_or_has_no_database(
         "provisioning.consumers.mail.filter_subjects={evt.a.b.v1.*},provisioning.buckets.inbox_mail.max_age=0",
         r"provisioning.consumers.sums.filter_subjects={evt.a.b.v1.*},provisioning.consumers.sums.metadata.mesh\.order=within_replica",
     ]));
-    let (mail, sums) = (&files["consumers/mail.json"], &files["consumers/sums.json"]);
+    let mail = &files["consumers/mail.json"];
+    let sums = &files["consumers/sums.json"];
     assert_eq!(mail["metadata"], json!({ "mesh.order": "across_replicas" }));
     assert_eq!(sums["metadata"], json!({ "mesh.order": "within_replica", "mesh.key_order": "across_subscribers" }));
     assert_eq!(mail.get("deliver_policy"), None, "the Job asks for it if the stream has older events");
@@ -304,7 +306,8 @@ fn postgresql_accepts_the_trial_database_script() {
             postgres.execute(statement).await.unwrap();
         }
         let may = |role: &str, database: &str| format!("has_database_privilege('{role}', '{database}', 'connect')");
-        let (own, other) = (may("orders", "orders"), may("orders", "payments"));
+        let own = may("orders", "orders");
+        let other = may("orders", "payments");
         postgres.execute(&format!("do $$ begin assert {own} and not {other}; end $$")).await.unwrap();
     });
 }

@@ -58,7 +58,8 @@ fn known() -> BTreeSet<String> {
 /// The metric names in an expression: the words that are not functions, keywords, labels, numbers or time units.
 fn metrics(expression: &str) -> BTreeSet<String> {
     let mut outside = String::new();
-    let (mut braces, mut quoted) = (0_u32, false);
+    let mut braces = 0_u32;
+    let mut quoted = false;
     for character in expression.chars() {
         match character {
             '"' => quoted = !quoted,

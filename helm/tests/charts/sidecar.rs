@@ -33,7 +33,8 @@ fn program_and_sidecar_share_a_pod_and_only_the_sidecar_has_nats_credentials() {
         assert_eq!(list[0]["securityContext"], list[1]["securityContext"]);
         assert!(!list[1].to_string().to_lowercase().contains("nats"), "{}", list[1]);
     }
-    let (sidecar, program) = (&pod["containers"][0], &pod["containers"][1]);
+    let sidecar = &pod["containers"][0];
+    let program = &pod["containers"][1];
     let declared = include_str!("../../../examples/polyglot/apps/members/subscribers.toml");
     let text = variable(sidecar, "MESH_SUBSCRIBERS_TOML")["value"].as_str().unwrap();
     assert!(text.starts_with(&format!("{declared}\n[schemas]\n")), "{text}");
@@ -64,7 +65,8 @@ fn the_program_takes_a_command_probes_a_path_and_further_containers() {
     let further = "extraContainers[0].name=logs,extraInitContainers[0].name=proxy";
     let manifest = members(&[own, further, "sidecar.path=/shop"]).manifest;
     let pods = manifest.the("Deployment", "members");
-    let (program, sidecar) = (pods.container("program"), pods.container("serve"));
+    let program = pods.container("program");
+    let sidecar = pods.container("serve");
     assert_eq!(program["command"], json!(["serve", "$(MESH_LISTEN)"]));
     assert_eq!(manifest.the("Job", "members-start").container("program")["command"], program["command"]);
     assert_eq!(program["readinessProbe"], json!({ "exec": { "command": ["check"] } }));

@@ -50,7 +50,8 @@ fn the_stream_is_full_before_the_disk_is() {
     let nats = yaml("helm/examples/values-nats-official.yaml");
     let bytes = |size: &Value| size.as_str().unwrap().strip_suffix("Gi").unwrap().parse::<u64>().unwrap() << 30;
     let files = &nats["config"]["jetstream"]["fileStore"];
-    let (store, disk) = (bytes(&files["maxSize"]), bytes(&files["pvc"]["size"]));
+    let store = bytes(&files["maxSize"]);
+    let disk = bytes(&files["pvc"]["size"]);
     let [mesh, shop] = ["mesh", "shop"].map(|chart| yaml(&format!("helm/examples/values-{chart}-existing-nats.yaml")));
     for provisioning in [&mesh["provisioning"], &shop["mesh"]["provisioning"]] {
         let stream = provisioning["maxBytes"].as_u64().unwrap();

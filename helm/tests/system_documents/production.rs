@@ -31,7 +31,8 @@ async fn network_policies_admit_only_the_documented_callers() {
 /// Without monitoring, failures go unnoticed; without egress to the mail server, customers get no mail.
 #[tokio::test]
 async fn the_shop_is_monitored_and_reaches_its_mail_server() {
-    let (shop, page) = (shop().await, read("docs/install/shop.md").unwrap());
+    let shop = shop().await;
+    let page = read("docs/install/shop.md").unwrap();
     let services = shop.of("Deployment");
     assert_eq!(services.len(), 4, "{services:?}");
     let monitored =

@@ -119,7 +119,8 @@ impl Load {
                     return Ok(());
                 }
             }
-            let (sent, refused) = (sending.sent().len(), sending.refused().len());
+            let sent = sending.sent().len();
+            let refused = sending.refused().len();
             let rate = sent as f64 / begun.elapsed().as_secs_f64();
             let ended = report::ended(&sending.sent(), &watched.events());
             live.show(format_args!("sent {sent} of {orders} ({rate:.1}/s), {ended} ended, {refused} refused"));

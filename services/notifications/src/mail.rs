@@ -157,7 +157,8 @@ fn address(customer_id: Uuid, domain: &str) -> Result<Address, lettre::address::
 
 /// Writes one file per event, atomically.
 async fn write(directory: &Path, event_id: Uuid, mail: &[u8]) -> anyhow::Result<()> {
-    let (path, partial) = (directory.join(format!("{event_id}.eml")), directory.join(format!(".{event_id}.partial")));
+    let path = directory.join(format!("{event_id}.eml"));
+    let partial = directory.join(format!(".{event_id}.partial"));
     let doing = || format!("write {}", path.display());
     tokio::fs::create_dir_all(directory).await.with_context(doing)?;
     tokio::fs::write(&partial, mail).await.with_context(doing)?;

@@ -24,7 +24,8 @@ pub async fn of_order(kv: &Kv, order_id: Uuid) -> Result<Found<Recipient>, Failu
 pub async fn remember(kv: &Kv, order_id: Uuid, recipient: &Recipient, revision: u64) -> Result<u64, Failure> {
     // An entry with a held-back mail must never expire.
     let lifetime = if recipient.held.is_empty() { Lifetime::OfBucket } else { Lifetime::Unlimited };
-    let (bucket, key) = (kv.bucket(BUCKET), order_id.to_string());
+    let bucket = kv.bucket(BUCKET);
+    let key = order_id.to_string();
     Ok(match revision {
         0 => bucket.create(&key, recipient, lifetime).await?,
         revision => bucket.update(&key, recipient, revision, lifetime).await?,

@@ -69,7 +69,8 @@ impl Subscriber<Kv> for MailCancellation {
     }
 
     async fn handle(&self, kv: &mut Kv, received: Received<OrderCancelled>) -> Result<Handled, Failure> {
-        let (order, reason) = (received.event.order_id, received.event.reason.clone());
+        let order = received.event.order_id;
+        let reason = received.event.reason.clone();
         apply(&self.0, kv, order, notice(&received, order, News::Cancelled { reason })).await
     }
 }
@@ -83,7 +84,8 @@ impl Subscriber<Kv> for MailRefund {
     }
 
     async fn handle(&self, kv: &mut Kv, received: Received<RefundIssued>) -> Result<Handled, Failure> {
-        let (order, amount) = (received.event.order_id, received.event.amount);
+        let order = received.event.order_id;
+        let amount = received.event.amount;
         apply(&self.0, kv, order, notice(&received, order, News::Refunded { amount })).await
     }
 }

@@ -300,7 +300,8 @@ mod tests {
             cli.options.versions().into_iter().map(|versions| (versions.nats, versions.postgres)).collect::<Vec<_>>()
         };
         assert_eq!(versions(""), [(None, None)]);
-        let (old, new) = (Some("2.14.6".to_owned()), Some("2.15.1".to_owned()));
+        let old = Some("2.14.6".to_owned());
+        let new = Some("2.15.1".to_owned());
         let all = [(old.clone(), Some(15)), (old, Some(18)), (new.clone(), Some(15)), (new, Some(18))];
         assert_eq!(versions("--nats 2.14.6 --nats 2.15.1 --postgres 15 --postgres 18"), all);
     }

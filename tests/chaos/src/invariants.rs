@@ -129,7 +129,8 @@ pub(crate) fn order(stream: &[Stored], commits: &[(Service, Commits)]) -> Check 
     let mut check = Check::new("order");
     for (service, commits) in commits {
         // Of several copies of an event, the first has the effect.
-        let (mut unseen, mut previous) = (commits.clone(), BTreeMap::new());
+        let mut unseen = commits.clone();
+        let mut previous = BTreeMap::new();
         for event in stream {
             let Some((first, last)) = event.occurrence().and_then(|id| unseen.remove(&id)) else { continue };
             let Some((earlier, committed)) = previous.insert(event.key(), (event.kind(), last)) else { continue };
@@ -200,7 +201,9 @@ pub(crate) fn histories(of_each_node: Result<Vec<History>>) -> Check {
     let violations = histories.windows(2).enumerate().filter_map(|(node, pair)| {
         let sequences = 0..pair[0].len().max(pair[1].len());
         let mut apart = sequences.filter(|index| pair[0].get(*index) != pair[1].get(*index));
-        let (next, first, count) = (node + 1, apart.next()? + 1, 1 + apart.count());
+        let next = node + 1;
+        let first = apart.next()? + 1;
+        let count = 1 + apart.count();
         Some(format!("nodes {node} and {next} differ at {count} sequences, from sequence {first} on"))
     });
     Check::of("histories", histories.iter().map(Vec::len).sum(), violations)
@@ -226,13 +229,15 @@ mod tests {
     #[test]
     fn the_manual_defines_every_acceptance_check() {
         let report = checker::check(&Evidence::default(), &Record::default(), &checker::Expected::default());
-        let (looked, manual) = (looked(&report), include_str!("suite.md"));
+        let looked = looked(&report);
+        let manual = include_str!("suite.md");
         assert!(looked.len() >= 7 && looked.iter().all(|it| manual.contains(&format!("`{}`", it.check))), "{looked:?}");
     }
 
     #[test]
     fn a_status_500_is_a_violation_unless_panics_were_injected() {
-        let (good, bad) = (BTreeMap::from([(201, 4), (503, 2)]), BTreeMap::from([(201, 4), (500, 1)]));
+        let good = BTreeMap::from([(201, 4), (503, 2)]);
+        let bad = BTreeMap::from([(201, 4), (500, 1)]);
         assert!(answers(&good, false).is_clean() && answers(&bad, true).is_clean());
         assert!(!answers(&bad, false).is_clean() && !answers(&BTreeMap::new(), false).is_clean());
     }

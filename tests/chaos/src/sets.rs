@@ -122,7 +122,8 @@ pub(crate) fn of_seed(seed: u64, profile: Profile) -> Schedule {
 
 /// Takes a stratified sample: splits the list into `count` parts, and picks one item of each by the seed.
 pub(crate) fn sample<T>(list: Vec<T>, count: usize, seed: u64) -> Vec<T> {
-    let (all, count) = (list.len() as u64, count.min(list.len()) as u64);
+    let all = list.len() as u64;
+    let count = count.min(list.len()) as u64;
     let mut dice = SeededRng::new(seed);
     let chosen: BTreeSet<u64> =
         (0..count).map(|part| dice.between(part * all / count, (part + 1) * all / count - 1)).collect();

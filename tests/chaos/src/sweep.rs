@@ -282,7 +282,8 @@ mod tests {
     fn faults_that_need_the_full_profile_always_get_it() {
         let of =
             |profile| all(profile).into_iter().map(|schedule| (schedule.name, schedule.profile)).collect::<Vec<_>>();
-        let (small, full) = (of(Profile::Small), of(Profile::Full));
+        let small = of(Profile::Small);
+        let full = of(Profile::Full);
         assert!(full.iter().all(|(_, profile)| *profile == Profile::Full));
         let names = |all: &[(String, Profile)]| all.iter().map(|(name, _)| name.clone()).collect::<Vec<_>>();
         assert_eq!(names(&small), names(&full));

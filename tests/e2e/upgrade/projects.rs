@@ -43,7 +43,8 @@ pub(super) fn meshctl_in(meshctl: &Path, project: &Path, line: &str) -> Command 
 
 async fn record_sidecars(checkout: &Path, folder: &Path) -> Result<()> {
     let files = scratch::dir("sidecars")?;
-    let (meshctl, project) = (checkout.join("target/debug/meshctl"), files.path().join(PROJECT));
+    let meshctl = checkout.join("target/debug/meshctl");
+    let project = files.path().join(PROJECT);
     output(Command::new("cp").arg("-R").arg(checkout.join("examples").join(PROJECT)).arg(&project)).await?;
     output(&mut meshctl_in(&meshctl, &project, "sync")).await?;
     fs::write(files.path().join(GRAPH), output(&mut meshctl_in(&meshctl, &project, "graph --json")).await?)?;
@@ -74,7 +75,8 @@ async fn record_saga(checkout: &Path, folder: &Path) -> Result<()> {
 
 async fn record_join(checkout: &Path, folder: &Path) -> Result<()> {
     let example = Example::start(checkout, "marketplace").await?;
-    let (orders, sellers) = (example.serve("checkout").await?, example.serve("sellers").await?);
+    let orders = example.serve("checkout").await?;
+    let sellers = example.serve("sellers").await?;
     let silence_bob = "alter table reservation add constraint fault check (part_id not like '%/bob')";
     sqlx::query(silence_bob).execute(&sellers.pool).await?;
     let shares = json!([{ "seller": "ada", "cents": 1200 }, { "seller": "bob", "cents": 800 }]);
@@ -86,8 +88,9 @@ async fn record_join(checkout: &Path, folder: &Path) -> Result<()> {
 /// The capture has no declined payout, so only the results in `explore.json` lead to one.
 async fn record_exploration(checkout: &Path, folder: &Path) -> Result<()> {
     let scratch = scratch::dir("exploration")?;
-    let (files, example, programs) =
-        (scratch.path(), checkout.join("examples/marketplace"), checkout.join("target/debug"));
+    let files = scratch.path();
+    let example = checkout.join("examples/marketplace");
+    let programs = checkout.join("target/debug");
     let mut settings: Value = serde_json::from_slice(&fs::read(example.join("explore.json"))?)?;
     settings["repeatable"] = json!(["payouts.payout_reversed"]);
     settings["waive"] = json!({ "checks": { "ends": "only payouts runs", "stalls": "only payouts runs" } });
@@ -127,14 +130,16 @@ impl Example {
         let (nats, postgres) = tokio::try_join!(Nats::start(NatsOptions::new()), postgres)?;
         // Billing was an example until release 0.4.0.
         let places = ["examples", "tests"].map(|folder| checkout.join(folder).join(name));
-        let (programs, project) = (checkout.join("target/debug"), &places[usize::from(!places[0].is_dir())]);
+        let programs = checkout.join("target/debug");
+        let project = &places[usize::from(!places[0].is_dir())];
         output(client(&programs.join("meshctl"), project, &nats).args(["streams", "apply"])).await?;
         Ok(Self { programs, nats, postgres })
     }
 
     pub(super) async fn serve(&self, name: &str) -> Result<Service> {
         self.postgres.create_role_database(name, name).await?;
-        let (program, url) = (self.programs.join(name), self.postgres.url_for(name, name));
+        let program = self.programs.join(name);
+        let url = self.postgres.url_for(name, name);
         output(Command::new(&program).arg("migrate").env("MESH_DATABASE_URL", &url)).await?;
         let address = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?.local_addr()?;
         let program = Program::new(name, program).env("MESH_LISTEN", address.to_string());
@@ -145,7 +150,8 @@ impl Example {
     /// Stops a service, and writes an archive with the dump of its database.
     async fn save(&self, service: Service, archive: &Path) -> Result<()> {
         service.process.shutdown(LIMIT).await;
-        let (name, files) = (service.process.name(), scratch::dir("dump")?);
+        let name = service.process.name();
+        let files = scratch::dir("dump")?;
         let file = format!("{name}.sql");
         fs::write(files.path().join(&file), snapshot::dump(&self.postgres, name)?)?;
         let mut tar = snapshot::pack(archive, files.path());

@@ -30,7 +30,8 @@ fn write_subscribers(project: &Path, subscribers: &[(&str, &str)]) -> Result<()>
 
 pub(super) async fn record(checkout: &Path, folder: &Path) -> Result<()> {
     let scratch = scratch::dir("teams")?;
-    let (files, project) = (scratch.path(), scratch.path().join(PROJECT));
+    let files = scratch.path();
+    let project = scratch.path().join(PROJECT);
     let meshctl = |line| meshctl_in(&checkout.join("target/debug/meshctl"), &project, line);
     output(Command::new("cp").arg("-R").arg(checkout.join("examples/polyglot").join(PUBLISHER)).arg(files)).await?;
     fs::create_dir(&project)?;
@@ -49,7 +50,8 @@ pub(super) async fn record(checkout: &Path, folder: &Path) -> Result<()> {
 /// Today's `meshctl` works from the pulled contracts, knows their source, and holds the code to the lock.
 pub(super) async fn check(release: &Path) -> Result<()> {
     let folder = unpack(&release.join(TEAMS)).await?;
-    let (files, project) = (folder.path(), folder.path().join(PROJECT));
+    let files = folder.path();
+    let project = folder.path().join(PROJECT);
     let meshctl = |line| meshctl_in(MESHCTL.as_ref(), &project, line);
     for line in ["check --only contracts", "sync"] {
         output(&mut meshctl(line)).await?;

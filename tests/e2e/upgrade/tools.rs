@@ -255,7 +255,8 @@ pub(super) fn client(meshctl: &Path, folder: &Path, nats: &Nats) -> Command {
 /// The standard output of a command that has to succeed.
 pub(super) async fn output(command: &mut Command) -> Result<String> {
     let ended = command.kill_on_drop(true).output().await.with_context(|| format!("run {:?}", command.as_std()))?;
-    let (out, errors) = (String::from_utf8(ended.stdout)?, String::from_utf8_lossy(&ended.stderr));
+    let out = String::from_utf8(ended.stdout)?;
+    let errors = String::from_utf8_lossy(&ended.stderr);
     ensure!(ended.status.success(), "{:?} ended with {}:\n{out}{errors}", command.as_std(), ended.status);
     Ok(out)
 }

@@ -245,7 +245,8 @@ pub(super) async fn only_signed_requests_are_served(replica: &Replica) {
 }
 
 pub(super) async fn a_kill_at_any_step_has_one_effect(probe: &Probe, replica: &mut Replica) {
-    let (pause, key) = (Pause::begin(probe).await, [("idempotency-key", "killed")]);
+    let pause = Pause::begin(probe).await;
+    let key = [("idempotency-key", "killed")];
     let keys = ["killed@write", "killed@publish", "killed@commit", "killed@request"];
     for id in &keys[..3] {
         replica.expect(202, "/work", &[], work(id, "ok")).await;

@@ -94,7 +94,8 @@ async fn a_cut_reply_has_one_effect(probe: &Probe, replica: &Replica) {
 }
 
 async fn a_crash_of_the_server_is_survived(probe: &Probe, replica: &Replica) {
-    let (pause, keys) = (Pause::begin(probe).await, ["crashed@write", "crashed@commit"]);
+    let pause = Pause::begin(probe).await;
+    let keys = ["crashed@write", "crashed@commit"];
     for key in keys {
         replica.expect(202, "/work", &[], work(key, "ok")).await;
     }

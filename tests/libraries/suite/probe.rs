@@ -115,9 +115,11 @@ impl Probe {
 
     /// Starts a replica whose program and sidecar have these URLs of the database.
     pub(crate) async fn start_with(&self, of_program: &str, of_sidecar: &str) -> Replica {
-        let (port, sidecar_port) = (reserve_port(), reserve_port());
+        let port = reserve_port();
+        let sidecar_port = reserve_port();
         let address = port.local_addr().unwrap();
-        let (program, tap) = (self.start_program_with(address, of_program).await, Tap::before(address).await);
+        let program = self.start_program_with(address, of_program).await;
+        let tap = Tap::before(address).await;
         let sidecar = self
             .project
             .program(&format!("sidecar probe --listen {}", sidecar_port.local_addr().unwrap()))
@@ -201,7 +203,8 @@ impl Replica {
         let request = self.tap.http.post(format!("http://{}{path}", self.address())).json(&body).timeout(PATIENCE);
         let response =
             headers.iter().fold(request, |request, (name, value)| request.header(*name, *value)).send().await?;
-        let (status, headers) = (response.status().as_u16(), response.headers().clone());
+        let status = response.status().as_u16();
+        let headers = response.headers().clone();
         Ok(Answer { status, headers, body: response.json().await.unwrap_or_default() })
     }
 

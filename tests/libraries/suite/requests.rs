@@ -41,7 +41,8 @@ pub(super) async fn a_failed_request_leaves_nothing(probe: &Probe, replica: &Rep
 }
 
 pub(crate) async fn one_idempotency_key_has_one_effect(probe: &Probe, replica: &Replica) {
-    let (key, body) = (("idempotency-key", "once"), || work("once", "ok"));
+    let key = ("idempotency-key", "once");
+    let body = || work("once", "ok");
     let headers = [key];
     let racing = join_all((0..4).map(|_| replica.try_post("/work", &headers, body()))).await;
     let repeated = replica.expect(202, "/work", &headers, body()).await;

@@ -45,7 +45,8 @@ impl Tap {
     pub(crate) async fn send(&self, posted: Posted) -> reqwest::Result<Response> {
         let request = self.http.post(format!("http://{}{}", self.program, posted.path));
         let response = request.headers(end_to_end(posted.headers)).body(posted.body).send().await?;
-        let (status, headers) = (response.status(), end_to_end(response.headers().clone()));
+        let status = response.status();
+        let headers = end_to_end(response.headers().clone());
         Ok((status, headers, response.bytes().await?).into_response())
     }
 }

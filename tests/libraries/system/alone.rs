@@ -80,7 +80,8 @@ fn assert_checks_need(report: &Value, team: &str, state: &str) {
 async fn dev_publishes_a_checked_sample_and_runs_another_project_without_syncing_it() {
     let project = in_project_of("bank").await;
     let mut bank = Dev::start(&project, "dev --without observer --dir nats --dir ../shop/nats").await;
-    let (pool, address) = (bank.database("bank").await, bank.record().nats.url);
+    let pool = bank.database("bank").await;
+    let address = bank.record().nats.url;
     bank.project.variables.push(("MESH_NATS_URL", (&address).into()));
     for (arguments, problem) in [
         ("shop.placed --set euro=5", "did you mean `euros`?"),

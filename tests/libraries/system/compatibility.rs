@@ -111,7 +111,8 @@ struct Trial {
 /// Syncs a project that has each reader's schema as an event.
 async fn project_of(readers: &mut [Reader]) -> Project {
     let project = python_project().await;
-    let (mut events, mut subscribers) = (Vec::new(), String::new());
+    let mut events = Vec::new();
+    let mut subscribers = String::new();
     for (number, Reader { schema, .. }) in readers.iter_mut().enumerate() {
         let event = format!("source.e{number}.v1");
         schema["$id"] = json!(format!("urn:mesh:schema:source.e{number}:1:1"));
@@ -132,7 +133,8 @@ async fn project_of(readers: &mut [Reader]) -> Project {
 fn trials_of(rng: &mut Rng, reader: usize, schema: &Value, generated_need: &Value) -> Vec<Trial> {
     let mut trials = Vec::new();
     for round in 0..EDITS {
-        let (mut edited, is_harmless) = (schema.clone(), round % 4 == 0);
+        let mut edited = schema.clone();
+        let is_harmless = round % 4 == 0;
         for _ in 0..rng.u8(1..=2) {
             if is_harmless { schemas::edit_harmlessly(rng, &mut edited) } else { schemas::edit(rng, &mut edited) }
         }

@@ -41,7 +41,8 @@ async fn lost_work_is_redone_and_goes_on(adapter: Adapter) {
         loans::until_offered(&probe, id).await;
     }
     probe.until("select count(*) from mesh.outbox", 0).await;
-    let (before, lost_at) = (probe.value(STORED).await, probe.value("select now()").await);
+    let before = probe.value(STORED).await;
+    let lost_at = probe.value("select now()").await;
 
     probe.postgres.fail_over(standby).await.unwrap();
     probe.until("select count(recovered_at) from mesh.history", 1).await;

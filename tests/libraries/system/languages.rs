@@ -59,7 +59,8 @@ fn expands(source: &str, name: &str) -> bool {
 
 #[test]
 fn the_table_of_languages_holds_for_rust() {
-    let (runtime, macros) = (sources(&checkout("crates/mesh/src")), sources(&checkout("crates/macros/src")));
+    let runtime = sources(&checkout("crates/mesh/src"));
+    let macros = sources(&checkout("crates/macros/src"));
     let is_missing = |name: &String| {
         !runtime.iter().any(|source| declares(source, name)) && !macros.iter().any(|source| expands(source, name))
     };

@@ -29,7 +29,8 @@ pub(super) async fn a_standby_is_waited_for(probe: &Probe, replica: &Replica) {
 
 /// Each outage begins while its replica has a delivery inside a transaction.
 pub(super) async fn long_ones_fail_no_attempt(probe: &Probe, hung: &Replica) {
-    let (direct, server) = (probe.database(), probe.postgres.address());
+    let direct = probe.database();
+    let server = probe.postgres.address();
     let pooler = Pooler::in_transaction_mode(&probe.postgres, "probe", "default_pool_size = 1").await.unwrap();
     let (forgetting, of_pod, of_program) =
         tokio::try_join!(Proxy::start(server), Proxy::start(server), Proxy::start(server)).unwrap();
@@ -45,7 +46,8 @@ pub(super) async fn long_ones_fail_no_attempt(probe: &Probe, hung: &Replica) {
     let keys = a_key_of_each(probe, &replicas).await;
     let keys = Vec::from_iter(keys.iter().map(String::as_str));
     pause_by_key(probe, keys[0]).await;
-    let (brief, long) = (lock(probe, &keys[..4]).await, lock(probe, &keys[4..]).await);
+    let brief = lock(probe, &keys[..4]).await;
+    let long = lock(probe, &keys[4..]).await;
     import(&probe.pool, &keys).await;
     probe.until(PAUSED, keys.len()).await;
 
@@ -140,7 +142,8 @@ async fn a_key_of_each(probe: &Probe, replicas: &[&Replica]) -> Vec<String> {
         if !shares.contains(&0) && shares.iter().sum::<u16>() == 64 { Ok(()) } else { Err(format!("{shares:?}")) }
     });
     divided.await.unwrap();
-    let (mut found, mut count) = (BTreeMap::new(), 0);
+    let mut found = BTreeMap::new();
+    let mut count = 0;
     while found.len() < replicas.len() {
         let keys = Vec::from_iter((count..count + 16).map(|n| format!("shared-{n}")));
         count += keys.len();

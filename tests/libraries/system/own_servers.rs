@@ -53,7 +53,8 @@ async fn the_six_commands_of_the_manual_end_with_a_green_doctor_and_a_team_can_j
     let ports = [(); 3].map(|()| reserve_port());
     let [nats, monitor, api] = [0, 1, 2].map(|index| ports[index].local_addr().unwrap());
     let page = std::fs::read_to_string(checkout("docs/install/without-kubernetes.md")).unwrap();
-    let (server, psql) = (install::nats_server().await.unwrap().path, postgres.programs().join("psql"));
+    let server = install::nats_server().await.unwrap().path;
+    let psql = postgres.programs().join("psql");
     let commands = page.split("```sh\n").skip(1).map(|rest| {
         let command = rest.split("```").next().unwrap().trim_end();
         let command = command.replace("example.org:4222", &format!("example.org:{}", nats.port()));

@@ -38,8 +38,8 @@ async fn a_released_python_program_runs_on_todays_sidecar_and_library() {
     for archive in archives(Language::Python).await {
         let (probe, mut replica) = beside_todays_sidecar(Language::Python, PSYCOPG, &archive).await;
         upgrade_library(&probe.project).await;
-        let (released, today) =
-            (probe.project.read("library/tests/exports.txt"), exports(Language::Python, &probe.project).await);
+        let released = probe.project.read("library/tests/exports.txt");
+        let today = exports(Language::Python, &probe.project).await;
         let [mut released, today] = [&released, &today].map(|names| BTreeSet::from_iter(names.lines()));
         assert!(released.contains("sagamesh.Join.done"), "{released:?}");
         // An ended state no longer expires. The upgrade steps say so.
@@ -135,7 +135,8 @@ pub(super) async fn recorded(name: &str, record: impl AsyncFnOnce(&Path, &Path))
 /// Saves the release's library and probe, the files that its `meshctl sync` writes for them, and the library's public names.
 async fn record(language: Language, release: &Path, archive: &Path) {
     let mut project = empty_project().await;
-    let (root, shown) = (project.root.clone(), release.display());
+    let root = project.root.clone();
+    let shown = release.display();
     succeeds(&project, &root, &format!("cp -R '{shown}/libraries/{}' library", language.name())).await;
     add_to_python_path(&mut project, root.join("library/src"));
     let (command, adapter, names) = match language {

@@ -69,8 +69,8 @@ async fn the_tools_name_the_delivery_that_blocks_a_key(probe: &Probe, replica: &
     replica.expect(202, "/parcels/held/weight", &[], json!({ "grams": 1_000 })).await;
     probe.until("select count(*) from mesh.dead_letter where partition_key = 'held'", 2).await;
     let first = "from mesh.dead_letter where partition_key = 'held' and state = 'dead'";
-    let (id, event) =
-        (probe.value(&format!("select id {first}")).await, probe.value(&format!("select event_id {first}")).await);
+    let id = probe.value(&format!("select id {first}")).await;
+    let event = probe.value(&format!("select event_id {first}")).await;
     let named = format!("waits behind do-work on probe.work_requested.v1 {event} (probe/{id}), which is dead");
     let (_, text) = probe.project.until_printed("flows show held", &named).await;
     assert!(text.contains("blocked deliveries:\n  probe/note-weight on "), "{text}");
@@ -161,7 +161,8 @@ async fn two_replicas_share_sagas_requests_and_cron() {
     let count = std::cell::Cell::new(0);
     let shared = wait::until("steps on both replicas", PATIENCE, || async {
         let id = format!("order-{}", count.replace(count.get() + 1));
-        let (key, order) = ([("idempotency-key", id.as_str())], json!({ "id": id, "phone": "", "wait_ms": 600_000 }));
+        let key = [("idempotency-key", id.as_str())];
+        let order = json!({ "id": id, "phone": "", "wait_ms": 600_000 });
         for replica in [&first, &second] {
             replica.expect(202, "/orders", &key, order.clone()).await;
         }

@@ -44,7 +44,8 @@ impl Dev {
 
     /// Like [`Dev::new`], but commands name the run with `--state-dir`, which their child processes do not inherit.
     pub fn named_by_flag(project: &Project) -> Self {
-        let (mut project, state) = (project.clone(), project.home.path().join("state"));
+        let state = project.home.path().join("state");
+        let mut project = project.clone();
         project.flags = vec!["--state-dir".into(), (&state).into()];
         Self { supervisor: None, project, state }
     }

@@ -49,7 +49,8 @@ impl Api {
     /// Gets a page that has to exist.
     pub async fn text(&self, path: &str) -> String {
         let response = self.request(Method::GET, path).send().await.unwrap();
-        let (status, text) = (response.status(), response.text().await.unwrap());
+        let status = response.status();
+        let text = response.text().await.unwrap();
         assert_eq!(status, 200, "{path}: {text}");
         text
     }
@@ -89,7 +90,8 @@ impl Api {
 
     /// The rows of all pages.
     pub async fn flows(&self, query: &str) -> Vec<Value> {
-        let (mut flows, mut cursor) = (Vec::new(), String::new());
+        let mut flows = Vec::new();
+        let mut cursor = String::new();
         loop {
             let page = self.get(&format!("flows?{query}&cursor={cursor}")).await;
             flows.extend(page["flows"].as_array().unwrap().iter().cloned());

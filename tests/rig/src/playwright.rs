@@ -14,7 +14,8 @@ use crate::{checkout, meshctl_program};
 pub async fn run(selection: &[&str], folder: &Path, state: &Path, environment: Vec<(&str, OsString)>) {
     let package = checkout("crates/observer");
     let read = |name: &str| fs::read_to_string(package.join(name)).unwrap();
-    let (manifest, lock) = (read("package.json"), read("package-lock.json"));
+    let manifest = read("package.json");
+    let lock = read("package-lock.json");
     let (chromium, node, packages) =
         tokio::try_join!(install::chromium(), install::node(), install::node_packages(&manifest, &lock)).unwrap();
     let results = tempfile::tempdir().unwrap();

@@ -44,8 +44,8 @@ impl Project {
 
     /// A project that exists already, such as an example.
     pub fn at(root: impl Into<PathBuf>) -> Self {
-        let (home, meshctl) =
-            (Arc::new(sagamesh_testkit::scratch::dir("project").unwrap()), command::meshctl_program());
+        let home = Arc::new(sagamesh_testkit::scratch::dir("project").unwrap());
+        let meshctl = command::meshctl_program();
         Self { root: root.into(), variables: Vec::new(), home, meshctl, flags: Vec::new() }
     }
 
@@ -92,7 +92,8 @@ impl Project {
 
     /// Starts servers without `meshctl dev`, creates one service's database, and gives the project the variables of both.
     pub async fn start_servers(&mut self, service: &str) -> (Nats, Postgres) {
-        let (nats, postgres) = (NatsOptions::new().default_sync(), PostgresOptions::new().without_fsync());
+        let nats = NatsOptions::new().default_sync();
+        let postgres = PostgresOptions::new().without_fsync();
         let (nats, postgres) = tokio::try_join!(Nats::start(nats), Postgres::start(postgres)).unwrap();
         postgres.create_role_database(service, service).await.unwrap();
         self.variables.push(("MESH_NATS_URL", nats.url().into()));

@@ -122,7 +122,8 @@ fn not_quite_json() -> Vec<Case> {
 
 /// Checks that the response is a problem document with the expected status, and that it names the invalid field.
 fn names_fault(reply: &Reply, case: &Case) -> Result<()> {
-    let (about, problem) = (case.about, &reply.body);
+    let about = case.about;
+    let problem = &reply.body;
     ensure!(reply.status == case.status, "{about}: expected {}, was {}: {}", case.status, reply.status, reply.text);
     reply.ensure_problem().context(about)?;
     let Some(field) = case.field else { return Ok(()) };

@@ -50,7 +50,10 @@ fn forwarded<'a>(call: &[&'a str]) -> Option<(&'a str, Service)> {
 
 /// Sends the request that `curl` would send, and records it for the checker.
 async fn send(shop: &Shop, ports: &BTreeMap<&str, Service>, call: &[&str]) -> Result<Value> {
-    let (mut method, mut headers, mut body, mut url) = (None, Vec::new(), None, "");
+    let mut method = None;
+    let mut headers = Vec::new();
+    let mut body = None;
+    let mut url = "";
     let mut words = call[1..].iter();
     while let Some(word) = words.next() {
         match *word {

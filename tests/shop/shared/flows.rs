@@ -18,7 +18,8 @@ pub(super) async fn timeline(shop: &Shop, order_id: Uuid) -> Result<Vec<String>>
 fn an_order_that_is_paid_and_reserved_is_confirmed() -> Result<()> {
     in_shared_shop(async |shop| {
         let customer = shop.customer("EUR", 10_000).await?;
-        let (mug, pot) = (shop.stocked(5).await?, shop.stocked(1).await?);
+        let mug = shop.stocked(5).await?;
+        let pot = shop.stocked(1).await?;
         let order = shop.place(customer, "EUR", &[(&mug, 2, 1_999), (&pot, 1, 4_000)]).await?;
         shop.ends(order, End::Confirmed).await?;
         let expected = [
@@ -64,7 +65,8 @@ fn an_order_that_cannot_be_paid_is_cancelled() -> Result<()> {
 fn an_order_that_is_out_of_stock_is_refunded_and_cancelled() -> Result<()> {
     in_shared_shop(async |shop| {
         let customer = shop.customer("EUR", 10_000).await?;
-        let (few, none) = (shop.stocked(2).await?, shop.stocked(0).await?);
+        let few = shop.stocked(2).await?;
+        let none = shop.stocked(0).await?;
         // Three cases: more than is in stock, one of two lines out of stock, and an unknown SKU.
         let baskets: [&[(&str, i64, i64)]; 3] =
             [&[(&few, 3, 100)], &[(&few, 1, 100), (&none, 1, 100)], &[("never-kept", 1, 100)]];

@@ -14,7 +14,8 @@ const CLIENT_SPAN: &str = "00f067aa0ba902b7";
 fn every_event_of_an_order_carries_the_trace_of_its_request() -> Result<()> {
     in_shared_shop(async |shop| {
         let customer = shop.customer("EUR", 10_000).await?;
-        let (mug, none) = (shop.stocked(1).await?, shop.stocked(0).await?);
+        let mug = shop.stocked(1).await?;
+        let none = shop.stocked(0).await?;
         for (sku, end, events) in [(&mug, End::Confirmed, 4), (&none, End::Cancelled("out_of_stock"), 6)] {
             let request = order_request(customer, "EUR", &[(sku, 1, 1_999)])
                 .key(shop.next_key())

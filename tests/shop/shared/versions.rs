@@ -9,7 +9,8 @@ use super::in_shared_shop;
 #[test]
 fn a_dual_published_failure_is_refunded_once() -> Result<()> {
     in_shared_shop(async |shop| {
-        let (customer, few) = (shop.customer("EUR", 10_000).await?, shop.stocked(1).await?);
+        let customer = shop.customer("EUR", 10_000).await?;
+        let few = shop.stocked(1).await?;
         let duplicates = shop.metric(Service::Payments, "inbox_duplicates_total").await?;
         let order = shop.place(customer, "EUR", &[(&few, 3, 100)]).await?;
         shop.ends(order, End::Cancelled("out_of_stock")).await?;
@@ -21,7 +22,8 @@ fn a_dual_published_failure_is_refunded_once() -> Result<()> {
             ensure!(published.len() == 1, "{} events of type {kind}", published.len());
             Ok(published[0])
         };
-        let (older, newer) = (failed(1)?, failed(2)?);
+        let older = failed(1)?;
+        let newer = failed(2)?;
         ensure!(
             older.id() != newer.id() && older.occurrence() == newer.occurrence(),
             "not two versions of one occurrence"

@@ -80,7 +80,9 @@ impl Subscriber for WrongRefund {
         let Some(Payment::Charged(charge)) = store::lock(&mut *tx, order_id).await? else {
             return Ok(Handled::NoEffect("nothing_charged"));
         };
-        let (payment_id, refund_id, mut amount) = (charge.payment_id, tx.derive_id("refund"), charge.bill.amount);
+        let payment_id = charge.payment_id;
+        let refund_id = tx.derive_id("refund");
+        let mut amount = charge.bill.amount;
         amount.minor -= 100;
         store::refund(&mut *tx, order_id, payment_id, refund_id).await?;
         let reason = match received.event.reason {
@@ -122,7 +124,8 @@ impl Subscriber for NoTombstone {
 /// The bug: leaves the refund of a cancelled order to the cancellation, which then finds it marked as done.
 #[subscriber("refund-failed-order")]
 async fn deferred_refund(tx: &mut Tx, received: Received<InventoryFailed>) -> Result<Handled, Failure> {
-    let (order_id, refund_id) = (received.event.order_id, tx.derive_id("refund"));
+    let order_id = received.event.order_id;
+    let refund_id = tx.derive_id("refund");
     match store::lock(&mut *tx, order_id).await? {
         Some(Payment::Charged(charge)) if received.event.shortages.is_empty() => {
             store::refund(&mut *tx, order_id, charge.payment_id, refund_id).await?;

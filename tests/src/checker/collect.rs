@@ -248,7 +248,8 @@ async fn shown(http: &BTreeMap<String, String>, record: &Record) -> Result<Shown
 
 async fn get(client: &reqwest::Client, url: &str) -> Result<Value> {
     let response = client.get(url).send().await?;
-    let (status, text) = (response.status(), response.text().await?);
+    let status = response.status();
+    let text = response.text().await?;
     if !status.is_success() {
         bail!("{url} answered {status}: {text}");
     }

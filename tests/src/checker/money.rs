@@ -75,7 +75,8 @@ fn order(check: &mut Check, evidence: &Evidence, events: &Events<'_>, order_id: 
         let of_order = evidence.ledger.iter().filter(|entry| entry.order_id == Some(order_id));
         of_order.filter(|entry| entry.kind == kind).collect()
     };
-    let (charges, refunds) = (booked("charged"), booked("refunded"));
+    let charges = booked("charged");
+    let refunds = booked("refunded");
     let counts = (charges.len(), refunds.len());
     check.ensure(matches!(counts, (0, 0) | (1, 0) | (1, 1)), || {
         format!("order {order_id} has {} charges and {} refunds", counts.0, counts.1)

@@ -49,7 +49,8 @@ fn check_dual_published(check: &mut Check, events: &Events<'_>) {
             format!("{occurrence} is first published as {:?}", published[0].header("ce-id"))
         });
         for pair in published.windows(2) {
-            let (older, newer) = (parts(pair[0]), parts(pair[1]));
+            let older = parts(pair[0]);
+            let newer = parts(pair[1]);
             let follows = newer.major > older.major && newer.version == older.version.map(|version| version + 1);
             check.ensure(follows && newer.origin == older.origin, || {
                 format!("{occurrence} is published as {older:?} and then as {newer:?}")

@@ -74,7 +74,8 @@ pub(super) fn pieces(lines: &Value) -> BTreeMap<String, i64> {
 /// Checks that an order has at most one reservation and one release, of exactly the ordered units, as its outcome requires.
 fn order(check: &mut Check, evidence: &Evidence, events: &Events<'_>, order_id: Uuid, asked: &Asked) {
     check.item();
-    let (reserved, released) = (events.of_kind(order_id, RESERVED), events.of_kind(order_id, RELEASED));
+    let reserved = events.of_kind(order_id, RESERVED);
+    let released = events.of_kind(order_id, RELEASED);
     let counts = (reserved.len(), released.len());
     check.ensure(matches!(counts, (0, 0) | (1, 0) | (1, 1)), || {
         format!("order {order_id} was reserved {} times and released {} times", counts.0, counts.1)

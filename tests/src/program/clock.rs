@@ -39,7 +39,8 @@ pub(crate) fn adjust(file: &Path, seconds_ahead: i64) -> std::io::Result<()> {
 impl Clock for Adjustable {
     fn now(&self) -> Timestamp {
         let seconds: i64 = std::fs::read_to_string(&self.file).ok().and_then(|text| text.parse().ok()).unwrap_or(0);
-        let (now, by) = (System.now().as_offset(), Duration::from_secs(seconds.unsigned_abs()));
+        let now = System.now().as_offset();
+        let by = Duration::from_secs(seconds.unsigned_abs());
         Timestamp::from_offset(if seconds < 0 { now - by } else { now + by })
     }
 

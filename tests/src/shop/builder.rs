@@ -240,8 +240,11 @@ impl ShopBuilder {
         let (replicas, mails) = tokio::try_join!(replicas, self.mails(&servers, &logs))?;
         let replicas: BTreeMap<_, _> = Service::ALL.into_iter().zip(replicas).collect();
         let http = reqwest::Client::builder().timeout(self.request_limit).build()?;
-        let (record, expected, answers) = (Mutex::default(), Mutex::default(), Mutex::default());
-        let (names, turns) = (AtomicU64::new(1), Default::default());
+        let record = Mutex::default();
+        let expected = Mutex::default();
+        let answers = Mutex::default();
+        let names = AtomicU64::new(1);
+        let turns = Default::default();
         let shop = Shop {
             replicas,
             mails,

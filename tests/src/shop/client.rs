@@ -127,7 +127,8 @@ impl Shop {
             sending = sending.header(name, value);
         }
         let response = sending.send().await.with_context(|| format!("{} {}", request.method, request.path))?;
-        let (status, headers) = (response.status().as_u16(), response.headers().clone());
+        let status = response.status().as_u16();
+        let headers = response.headers().clone();
         let text = response.text().await?;
         *self.answers.lock().unwrap_or_else(PoisonError::into_inner).entry(status).or_default() += 1;
         Ok(Reply { status, headers, body: serde_json::from_str(&text).unwrap_or_default(), text })

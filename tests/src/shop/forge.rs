@@ -130,7 +130,8 @@ impl Shop {
     pub async fn store_copies(&self, forged: &Forged, copies: usize) -> Result<()> {
         let jetstream = jetstream::new(self.nats().admin().await?);
         let copy = async |_| {
-            let (subject, headers) = (forged.subject.clone(), forged.header_map());
+            let subject = forged.subject.clone();
+            let headers = forged.header_map();
             let published = jetstream.publish_with_headers(subject, headers, forged.body.clone().into()).await?;
             published.await.map(drop).context("store a copy")
         };

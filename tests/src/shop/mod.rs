@@ -244,7 +244,8 @@ impl Shop {
     /// When a guarantee is violated. The error lists the violations.
     pub async fn check(&self) -> Result<Report> {
         let evidence = self.evidence().await?;
-        let (record, expected) = (self.record().clone(), self.expected().clone());
+        let record = self.record().clone();
+        let expected = self.expected().clone();
         let report = checker::check(&evidence, &record, &expected);
         if report.is_clean() { Ok(report) } else { bail!("guarantees are violated:\n{report}") }
     }

@@ -115,7 +115,8 @@ async fn idle_at(jetstream: &jetstream::Context, durables: &[&str]) -> Result<u6
     let last = stream.cached_info().state.last_sequence;
     for service in durables {
         let durable = stream.consumer_info(*service).await.map_err(|error| text(&error))?;
-        let (waiting, open) = (durable.num_pending, durable.num_ack_pending);
+        let waiting = durable.num_pending;
+        let open = durable.num_ack_pending;
         if waiting > 0 || open > 0 {
             return Err(format!("{waiting} events are pending for {service} and {open} are unacknowledged"));
         }

@@ -54,7 +54,8 @@ impl Servers {
         self.execute(Service::Orders, PUT_OFF_DEADLINES.to_owned()).await?;
         let nats = self.broker().entry();
         restore_store(nats, archive).await?;
-        let (folder, contracts) = (self.declarations().to_string_lossy(), repository("events").display().to_string());
+        let folder = self.declarations().to_string_lossy();
+        let contracts = repository("events").display().to_string();
         let apply = ["streams", "apply", "--owner", OWNER, "--dir", &folder, "--contracts", &contracts];
         let applied = meshctl(nats, &apply).await?;
         ensure!(applied == Outcome::Yes, "the declarations cannot be applied to the restored store");
@@ -112,7 +113,8 @@ pub async fn restore_store(nats: &Nats, archive: &Path) -> Result<()> {
 /// # Errors
 /// When the command fails.
 pub async fn meshctl(nats: &Nats, arguments: &[&str]) -> Result<Outcome> {
-    let (url, creds) = (nats.url(), nats.creds_file(OPERATOR)?.display().to_string());
+    let url = nats.url();
+    let creds = nats.creds_file(OPERATOR)?.display().to_string();
     let line = ["meshctl", "--nats-url", &url, "--nats-creds", &creds].into_iter().chain(arguments.iter().copied());
     Cli::try_parse_from(line)?.run().await.with_context(|| arguments.join(" "))
 }

@@ -72,7 +72,8 @@ impl Servers {
     pub(super) async fn verify_spread(&self, service: &str, replicas: usize, account: Option<&str>) -> Result<()> {
         let accounts =
             wait::until(&format!("the {replicas} replicas of {service} to spread"), CONNECT_LIMIT, || async {
-                let (mut counts, mut accounts) = (Vec::new(), BTreeSet::new());
+                let mut counts = Vec::new();
+                let mut accounts = BTreeSet::new();
                 for node in self.broker().nodes() {
                     let connections = connections(node, service).await?;
                     counts.push(connections.keys().filter(|name| !name.ends_with(ACKS)).count());

@@ -12,7 +12,8 @@ const PATCH: &str = "tests/chaos/mutations.patch";
 
 /// Builds `broken-shop` from a patched copy of the tree, into the usual target directory.
 pub(super) fn build() -> anyhow::Result<()> {
-    let (root, copy) = (tree::root(), tree::target().join("mutated"));
+    let root = tree::root();
+    let copy = tree::target().join("mutated");
     if copy.exists() {
         fs::remove_dir_all(&copy).with_context(|| format!("cannot remove {}", copy.display()))?;
     }

@@ -10,7 +10,8 @@ use super::shell::Shell;
 pub(super) async fn nothing_has_failed(shell: &Shell, namespace: &str) -> anyhow::Result<()> {
     let pods = shell.json(&format!("kubectl --namespace {namespace} get pods --output json")).await?;
     for pod in pods["items"].as_array().context("no list of pods")? {
-        let (name, status) = (&pod["metadata"]["name"], &pod["status"]);
+        let name = &pod["metadata"]["name"];
+        let status = &pod["status"];
         let lists =
             ["initContainerStatuses", "containerStatuses"].into_iter().filter_map(|list| status[list].as_array());
         let has_restarted = lists.flatten().any(|container| container["restartCount"] != 0);

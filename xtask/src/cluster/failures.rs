@@ -29,7 +29,8 @@ pub(super) async fn add_a_subscriber(shell: &Shell) -> anyhow::Result<()> {
 
 pub(super) async fn nothing_is_declared(shell: &Shell, (mistake, flags): (&str, &str)) -> anyhow::Result<()> {
     let generation = "kubectl --namespace travel get deployment/trips --output 'jsonpath={.metadata.generation}'";
-    let (before, begun) = (shell.run(generation).await?, Instant::now());
+    let before = shell.run(generation).await?;
+    let begun = Instant::now();
     let upgrade = shell.attempt(&format!("{UPGRADE_TRIPS} --wait {flags} 2>&1")).await?;
     let took = begun.elapsed().as_secs();
     ensure!(!upgrade.succeeded && upgrade.out.contains("trips-start"), "with {mistake}:\n{}", upgrade.out);

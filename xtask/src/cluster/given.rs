@@ -124,7 +124,8 @@ fn roles() -> anyhow::Result<String> {
     let owned = |name: &str| format!("{}create database {name} owner {name};\n", role(name));
     let mut sql = WITH_ONE_ROLE.map(|(name, _)| owned(name)).concat();
     for name in WITH_TWO_ROLES {
-        let (service, grants) = (role(&format!("{name}_service")), grants.concat().replace("orders", name));
+        let service = role(&format!("{name}_service"));
+        let grants = grants.concat().replace("orders", name);
         sql += &format!("{}{service}\\connect {name}\n{grants}", owned(name));
     }
     Ok(sql)

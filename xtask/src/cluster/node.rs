@@ -34,8 +34,10 @@ impl Node {
 
     /// The command lines of kubelet and kube-proxy, to run in its folder.
     pub(super) fn agents(&self, state: &Path) -> [String; 2] {
-        let (config, folder) = (state.join("kubeconfig"), self.folder.display());
-        let (config, address) = (config.display(), &self.address);
+        let config = state.join("kubeconfig");
+        let folder = self.folder.display();
+        let config = config.display();
+        let address = &self.address;
         [
             format!(
                 "kubelet --kubeconfig {config} --config kubelet.yaml --root-dir {folder}/kubelet --cert-dir {folder}/pki \
@@ -53,7 +55,8 @@ impl Node {
 /// Starts everything, imports the images, and waits until pods can run.
 pub(super) async fn start(shell: &Shell, debian: &Path) -> anyhow::Result<Vec<Child>> {
     credentials(shell).await?;
-    let (address, folder) = (NODE.to_owned(), shell.state.clone());
+    let address = NODE.to_owned();
+    let folder = shell.state.clone();
     let node = Node { number: 0, address, folder, run: "/run/containerd".to_owned(), cgroup: "/".to_owned() };
     configure(&node, &shell.state, debian)?;
     configure_names(&shell.state)?;
@@ -119,7 +122,8 @@ async fn credentials(shell: &Shell) -> anyhow::Result<()> {
 }
 
 pub(super) fn configure(node: &Node, state: &Path, debian: &Path) -> anyhow::Result<()> {
-    let (Node { number, address, folder, run, cgroup }, socket) = (node, node.socket());
+    let Node { number, address, folder, run, cgroup } = node;
+    let socket = node.socket();
     let bridge = json!({
         "type": "bridge", "bridge": "cni0", "isDefaultGateway": true, "hairpinMode": true,
         "ipam": { "type": "host-local", "subnet": format!("10.244.{number}.0/24") },
@@ -130,7 +134,9 @@ pub(super) fn configure(node: &Node, state: &Path, debian: &Path) -> anyhow::Res
     // The plugin `opt` would make a folder on the host.
     let unused = ["aufs", "btrfs", "zfs", "devmapper"].map(|name| format!("io.containerd.snapshotter.v1.{name}"));
     let disabled = json!([&unused[..], &["io.containerd.internal.v1.opt".to_owned()]].concat());
-    let (root, plugins, networks) = (folder.join("containerd"), debian.join("usr/lib/cni"), folder.join("cni"));
+    let root = folder.join("containerd");
+    let plugins = debian.join("usr/lib/cni");
+    let networks = folder.join("cni");
     let containerd = format!(
         "version = 2\nroot = {root:?}\nstate = {run:?}\ngrpc.address = {socket:?}\ndisabled_plugins = {disabled}\n\
          [plugins.\"io.containerd.grpc.v1.cri\"]\n\

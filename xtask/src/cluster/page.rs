@@ -126,7 +126,9 @@ fn install_blocks() -> anyhow::Result<Sections> {
 pub(super) fn blocks(page: &str, language: &str) -> anyhow::Result<Sections> {
     let text = fs::read_to_string(tree::root().join(page)).with_context(|| format!("cannot read {page}"))?;
     let content = |event| if let Event::Text(text) = event { Some(text.into_string()) } else { None };
-    let (mut sections, mut heading, mut events) = (Sections::new(), String::new(), Parser::new(&text));
+    let mut sections = Sections::new();
+    let mut heading = String::new();
+    let mut events = Parser::new(&text);
     while let Some(event) = events.next() {
         match event {
             Event::Start(Tag::Heading { .. }) => heading = events.by_ref().map_while(content).collect(),

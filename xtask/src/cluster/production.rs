@@ -166,7 +166,8 @@ async fn every_order_ends_once(shell: &Shell, load: Running, smtp: &Smtp) -> any
         serde_json::from_str(&ended.out).with_context(|| format!("load has no report: {}", ended.err))?;
     ensure!(ended.succeeded, "orders were refused, or did not end as they should: {report:#}");
     let count = |pointer: &str| report.pointer(pointer).and_then(Value::as_u64).unwrap_or_default();
-    let (accepted, refunded) = (count("/sent"), count("/ended/out_of_stock"));
+    let accepted = count("/sent");
+    let refunded = count("/ended/out_of_stock");
     let charged = count("/ended/confirmed") + refunded;
     for (database, sql, expected) in [
         ("orders", "select count(*), count(*) filter (where status <> 'pending') from orders".to_owned(), accepted),
@@ -205,7 +206,8 @@ async fn nats_is_not_removed(shell: &Shell) -> anyhow::Result<()> {
 async fn a_refusal_fails_the_upgrade(shell: &Shell, page: &Page) -> anyhow::Result<()> {
     let generations =
         "kubectl --namespace shop get deployments,statefulsets --output 'jsonpath={.items[*].metadata.generation}'";
-    let (before, begun) = (shell.run(generations).await?, Instant::now());
+    let before = shell.run(generations).await?;
+    let begun = Instant::now();
     let upgrade = "helm upgrade shop shop-$version.tgz --namespace shop --reset-then-reuse-values --wait \
         --set mesh.provisioning.maxBytes=1024 2>&1";
     let ended = shell.attempt(upgrade).await?;

@@ -32,10 +32,13 @@ impl Worker {
     async fn start(shell: &Shell, number: u8) -> anyhow::Result<Self> {
         let name = format!("node-{number}");
         let [gateway, address] = [1, 2].map(|host| format!("10.245.{number}.{host}"));
-        let (folder, run, cgroup) = (shell.state.join(&name), format!("/run/{name}"), format!("/{name}"));
+        let folder = shell.state.join(&name);
+        let run = format!("/run/{name}");
+        let cgroup = format!("/{name}");
         let node = Node { number, address: address.clone(), folder, run, cgroup };
         node::configure(&node, &shell.state, &install::kubernetes().await?.debian)?;
-        let ([kubelet, proxy], socket) = (node.agents(&shell.state), node.socket());
+        let [kubelet, proxy] = node.agents(&shell.state);
+        let socket = node.socket();
         let log = |program: &str| format!("> '{}' 2>&1", shell.logs.join(format!("{program}-{number}.log")).display());
         let script = format!(
             "{}\ncontainerd --config containerd.toml {} &\nuntil ctr --address {socket} version; do sleep 1; done

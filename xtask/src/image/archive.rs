@@ -52,7 +52,8 @@ pub(super) fn write(
     let layout = unpacked.join("layout");
     fs::create_dir_all(&layout)?;
     tree::output(Command::new("tar").arg("-xf").arg(file).arg("-C").arg(&layout))?;
-    let (layout, mut found) = (Layout::new(layout), Vec::new());
+    let layout = Layout::new(layout);
+    let mut found = Vec::new();
     for image in layout.images()? {
         let processor = layout.config(&image)?["architecture"].as_str().unwrap_or_default().to_owned();
         let root = unpacked.join(&processor);

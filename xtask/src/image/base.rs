@@ -24,7 +24,8 @@ pub(super) async fn build(builder: &Builder, work: &Path) -> anyhow::Result<Vec<
     let root = work.join("root");
     let inside = |path: &Path| with_folder(root.join(path.strip_prefix("/")?));
     let python = tree::output(Command::new("python3").args(["-c", "import sys; print(sys.executable)"]))?;
-    let (python, node) = (Path::new(python.trim()).canonicalize()?, install::node().await?.canonicalize()?);
+    let python = Path::new(python.trim()).canonicalize()?;
+    let node = install::node().await?.canonicalize()?;
     symlink(&python, inside("/opt/bin/python".as_ref())?)?;
 
     let installations = [&python, &node].into_iter().filter_map(|program| program.ancestors().nth(2));

@@ -102,9 +102,11 @@ pub(super) fn without_daemon(buildah: Tool, work: &Path) -> anyhow::Result<Build
     fs::create_dir_all(&settings)?;
     fs::write(settings.join("policy.json"), json!({ "default": [{ "type": "insecureAcceptAnything" }] }).to_string())?;
     let storage = settings.join("storage.conf");
-    let (images, running) = (work.join("images"), work.join("running"));
+    let images = work.join("images");
+    let running = work.join("running");
     fs::write(&storage, format!("[storage]\ndriver = \"vfs\"\ngraphroot = {images:?}\nrunroot = {running:?}\n"))?;
-    let (home, is_root) = (work.to_owned(), is_root(work)?);
+    let home = work.to_owned();
+    let is_root = is_root(work)?;
     Ok(Builder::called(Known::Buildah, move || {
         let mut command = buildah.command();
         if !is_root {

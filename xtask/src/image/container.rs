@@ -51,7 +51,8 @@ impl Broker {
     /// Starts the program, waits until it is ready, and checks that it exits promptly on SIGTERM.
     pub(super) async fn run(&self, root: &Path, program: &str) -> anyhow::Result<()> {
         let files = self.files()?;
-        let (certificate, key) = (fs::read_to_string(&files.certificate)?, fs::read_to_string(&files.key)?);
+        let certificate = fs::read_to_string(&files.certificate)?;
+        let key = fs::read_to_string(&files.key)?;
         for (file, text) in [("client.crt", &certificate[..]), ("client.key", &key[..]), ("etc/hosts", HOSTS)] {
             fs::write(root.join(file), text)?;
             fs::set_permissions(root.join(file), Permissions::from_mode(0o444))?;

@@ -99,7 +99,8 @@ fn build_meshctl() -> anyhow::Result<PathBuf> {
 
 impl Trial {
     fn build(&self, application: &Application, work: &Path) -> anyhow::Result<Unpacked> {
-        let (project, layout) = (tree::with_folder(work.join("shop"))?, work.join("image"));
+        let project = tree::with_folder(work.join("shop"))?;
+        let layout = work.join("image");
         let init = ["init", "shop", "--service", "shop", "--no-sync", "--language", application.language];
         tree::output(Command::new(&self.meshctl).args(init).current_dir(work))?;
         let files = tree::root().join("xtask/src/image/generated").join(application.name);
@@ -120,7 +121,8 @@ impl Trial {
             &format!("oci:{}:latest", layout.display()),
         ])?;
 
-        let (layout, root) = (Layout::new(layout), work.join("root"));
+        let layout = Layout::new(layout);
+        let root = work.join("root");
         let image = layout.images()?.pop().context("the build has left no image")?;
         layout.unpack(&image, &root)?;
         let config = layout.config(&image)?["config"].take();

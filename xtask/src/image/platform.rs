@@ -68,7 +68,8 @@ impl Platform {
         if self == Platform::host() {
             return Ok("");
         }
-        let (target, compiler) = (self.target().triple(), self.compiler()?);
+        let target = self.target().triple();
+        let compiler = self.compiler()?;
         let mut library = Command::new("rustc");
         library.args(["--print", "target-libdir", "--target", target]).current_dir(tree::root());
         let library = PathBuf::from(tree::output(&mut library)?.trim());

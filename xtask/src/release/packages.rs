@@ -40,8 +40,8 @@ pub(crate) struct Packages {
 
 impl Packages {
     pub(crate) fn run(&self) -> anyhow::Result<()> {
-        let (out, prefix) =
-            (emptied(tree::target().join("dist/packages"))?, sagamesh_testkit::scratch::dir("packages")?);
+        let out = emptied(tree::target().join("dist/packages"))?;
+        let prefix = sagamesh_testkit::scratch::dir("packages")?;
         match &self.meshctl {
             Some(built) => programs::strip(built, &with_folder(prefix.path().join("bin/meshctl"))?)?,
             None => programs::install(&["meshctl"], &prefix.path().join("bin"), Build::for_this_machine(self.debug))?,

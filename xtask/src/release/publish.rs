@@ -114,13 +114,15 @@ impl Publish {
 fn images_and_charts(registry: &str) -> Vec<Upload> {
     let images = image::PROGRAMS.map(|program| {
         let file = image::archive_name(program);
-        let (from, to) =
-            (format!("oci-archive:{file}"), format!("docker://{registry}/{}", image::name(program, VERSION)));
+        let from = format!("oci-archive:{file}");
+        let to = format!("docker://{registry}/{}", image::name(program, VERSION));
         Upload::new(&file, &["skopeo", "copy", "--all", &from, &to], &["skopeo", "inspect", "--raw", &to])
     });
     let charts = dist::CHARTS.map(|chart| {
-        let (name, to) = (chart.trim_start_matches("helm/"), format!("oci://{registry}/sagamesh/charts"));
-        let (file, there) = (format!("{name}-{VERSION}.tgz"), format!("{to}/{name}"));
+        let name = chart.trim_start_matches("helm/");
+        let to = format!("oci://{registry}/sagamesh/charts");
+        let file = format!("{name}-{VERSION}.tgz");
+        let there = format!("{to}/{name}");
         Upload::new(&file, &["helm", "push", &file, &to], &["helm", "show", "chart", &there, "--version", VERSION])
     });
     images.into_iter().chain(charts).collect()
@@ -130,7 +132,8 @@ fn npm_package(name: &str, scratch: &str) -> Upload {
     /// The library's file is the same wherever it was made, so only the registry's copy can name the repository.
     const WITH_REPOSITORY: &str = r#"tar -xzf "$0" -C "$1" && cd "$1/package" && npm pkg set "$2" "$3" &&
                                      npm pack --ignore-scripts && npm publish "./$0""#;
-    let (file, version) = (format!("{name}-{VERSION}.tgz"), format!("{name}@{VERSION}"));
+    let file = format!("{name}-{VERSION}.tgz");
+    let version = format!("{name}@{VERSION}");
     let lookup = ["npm", "view", "--prefer-online", &version, "version"];
     match dist::libraries::repository_fields().filter(|_| name == "sagamesh") {
         Some([kind, url]) => Upload::new(&file, &["sh", "-c", WITH_REPOSITORY, &file, scratch, &kind, &url], &lookup),
@@ -140,8 +143,8 @@ fn npm_package(name: &str, scratch: &str) -> Upload {
 
 /// twine's own `--skip-existing` works with no registry but PyPI itself.
 fn wheel(name: &str, tag: &str, scratch: &str) -> Upload {
-    let (file, version) =
-        (format!("{}-{VERSION}-py3-none-{tag}.whl", name.replace('-', "_")), format!("{name}=={VERSION}"));
+    let file = format!("{}-{VERSION}-py3-none-{tag}.whl", name.replace('-', "_"));
+    let version = format!("{name}=={VERSION}");
     let download = ["python3", "-m", "pip", "download", "--no-deps", "--no-cache-dir", "--only-binary=:all:"];
     let lookup =
         [&download[..], &["--ignore-requires-python", "--platform", tag, "--dest", scratch, &version]].concat();

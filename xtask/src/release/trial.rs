@@ -141,7 +141,8 @@ impl User {
     }
 
     fn try_meshctl(&self, dependency: &str) -> anyhow::Result<()> {
-        let (meshctl, project) = (self.prefix.join("bin/meshctl"), self.folder.join("travel"));
+        let meshctl = self.prefix.join("bin/meshctl");
+        let project = self.folder.join("travel");
         tree::run(self.command(&meshctl).args(["init", "travel"]))?;
         let manifest = fs::read_to_string(project.join("Cargo.toml"))?;
         ensure!(manifest.contains(&format!("\nsagamesh = {{ {dependency}")), "expected `{dependency}` in:\n{manifest}");

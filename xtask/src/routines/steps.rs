@@ -18,7 +18,8 @@ pub(super) struct Step {
 pub(super) async fn execute(connection: &mut PgConnection, steps: &[Step]) -> anyhow::Result<Vec<usize>> {
     let mut done = Vec::new();
     while done.len() < steps.len() {
-        let (done_before, mut errors) = (done.len(), Vec::new());
+        let done_before = done.len();
+        let mut errors = Vec::new();
         for (index, step) in steps.iter().enumerate() {
             if done.contains(&index) {
                 continue;

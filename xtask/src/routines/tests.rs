@@ -39,7 +39,8 @@ fn granted(source: &str, signature: &str) -> String {
 
 #[tokio::test]
 async fn a_migrated_database_has_exactly_the_routines_of_the_sources() {
-    let (tree, migrator) = (Tree::read().unwrap(), migrator(&tree::root()).await.unwrap());
+    let tree = Tree::read().unwrap();
+    let migrator = migrator(&tree::root()).await.unwrap();
     let steps = find(&migrator, last_released().unwrap(), &sources::read(&tree)).await.unwrap();
     let missing: Vec<&str> = steps.iter().map(|step| step.title.as_str()).collect();
     assert!(missing.is_empty(), "run `cargo xtask routines NAME`, because no migration does this: {missing:#?}");
@@ -57,7 +58,8 @@ async fn only_a_routine_that_postgres_stores_differently_is_replaced() {
 
 #[tokio::test]
 async fn a_change_gets_its_own_source_when_the_sources_are_not_sorted_by_name() {
-    let (other, changed) = (ONE.replace("mesh.one", "mesh.also"), ONE.replace("return 1", "return 2"));
+    let other = ONE.replace("mesh.one", "mesh.also");
+    let changed = ONE.replace("return 1", "return 2");
     assert_eq!(next(&format!("{ONE}\n{other}"), "", &[&changed, &other]).await.unwrap(), [changed]);
 }
 
@@ -88,7 +90,8 @@ async fn an_unreleased_routine_can_change_its_arguments_and_its_result() {
 #[tokio::test]
 async fn a_routine_is_dropped_after_its_last_caller_has_changed() {
     let caller = "create or replace function mesh.two() returns integer language sql return mesh.one(0);";
-    let (before, changed) = (format!("{ONE}\n{caller}"), caller.replace("mesh.one(0)", "1"));
+    let before = format!("{ONE}\n{caller}");
+    let changed = caller.replace("mesh.one(0)", "1");
     assert_eq!(next("", &before, &[&changed]).await.unwrap(), [changed.as_str(), "drop routine mesh.one(integer);"]);
     assert_eq!(next("", &before, &[caller]).await.unwrap_err(), "a.sql:1: function mesh.one(integer) does not exist");
 }

@@ -55,7 +55,8 @@ fn python_modules(tree: &Tree) -> Vec<String> {
 fn typescript(runtime: &Runtime, tree: &Tree, out: &Path) -> anyhow::Result<()> {
     // The compiler looks for `node_modules` beside the sources, so work on a copy.
     let copies = sagamesh_testkit::scratch::dir("reference")?;
-    let (library, tools) = (copies.path().join(TYPESCRIPT_LIBRARY), copies.path().join(TOOLS));
+    let library = copies.path().join(TYPESCRIPT_LIBRARY);
+    let tools = copies.path().join(TOOLS);
     copy(tree, TYPESCRIPT_LIBRARY, copies.path())?;
     copy(tree, TOOLS, copies.path())?;
     link_dependencies(runtime, tree, TYPESCRIPT_LIBRARY, &library)?;

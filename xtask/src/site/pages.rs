@@ -48,7 +48,8 @@ pub(super) fn summary(tree: &Tree) -> String {
 /// that rustdoc includes, which make sense only there.
 pub(super) fn llms_txt(tree: &Tree, summary: &str) -> String {
     let mut paragraphs = tree.files[HOME].split("\n\n");
-    let (title, about) = (paragraphs.next().unwrap_or_default(), paragraphs.next().unwrap_or_default());
+    let title = paragraphs.next().unwrap_or_default();
+    let about = paragraphs.next().unwrap_or_default();
     let summary = String::from_iter(summary.split_inclusive('\n').filter(|entry| !entry.contains("/src/")));
     let parts = summary.trim_start_matches("# Summary\n").replace("\n# ", "\n## ").replace("\n  - ", "\n- ");
     format!("{title}\n\n> {}\n{parts}", about.replace('\n', " "))
@@ -61,7 +62,8 @@ fn stem(page: &str) -> &str {
 /// Returns the page for the site, and the files that it needs there, each with the path of its copy. A linked source file
 /// gets the ending `.txt`, so that a browser shows it. A link to a folder becomes plain text.
 pub(super) fn relink(tree: &Tree, path: &str, page: &str) -> (String, Vec<(String, String)>) {
-    let (mut text, mut attachments) = (page.to_owned(), Vec::new());
+    let mut text = page.to_owned();
+    let mut attachments = Vec::new();
     let events: Vec<_> = Parser::new_ext(page, Options::ENABLE_TABLES).into_offset_iter().collect();
     // Edit from the end, so that the earlier offsets stay valid.
     for (event, span) in events.into_iter().rev() {

@@ -92,7 +92,8 @@ fn check_crate(tree: &Tree, source: &str, layers: &[&str]) -> Vec<Finding> {
     }
     let edges = modules.edges();
     for ((from, to), (file, line)) in &edges {
-        let (importer, imported) = (from.join("::"), to.join("::"));
+        let importer = from.join("::");
+        let imported = to.join("::");
         if is_layer(from) && rank(to) < rank(from) {
             findings.push(Finding::new(file, *line, format!("`{importer}` imports `{imported}`, which is above it")));
         } else if !is_layer(from) && reaches(&edges, to, from) {
@@ -111,7 +112,8 @@ fn sidecar_layer(module: &Path) -> Option<Path> {
 }
 
 fn reaches(edges: &Edges<'_>, start: &Path, goal: &Path) -> bool {
-    let (mut seen, mut open) = (BTreeSet::from([start]), vec![start]);
+    let mut seen = BTreeSet::from([start]);
+    let mut open = vec![start];
     while let Some(module) = open.pop() {
         let next = edges.keys().filter(|(from, _)| from == module).map(|(_, to)| to);
         open.extend(next.filter(|to| seen.insert(to)));

@@ -132,7 +132,8 @@ impl Plan {
         let mut ids = Vec::from_iter(self.query.flows.iter().chain(&events).copied());
         ids.sort_unstable();
         let bounds = Vec::from_iter(ids.into_iter().step_by(IDS_MAX).skip(1));
-        let (starts, ends) = ([Uuid::nil()].into_iter().chain(bounds.clone()), bounds.into_iter().map(Some));
+        let starts = [Uuid::nil()].into_iter().chain(bounds.clone());
+        let ends = bounds.into_iter().map(Some);
         let call = |(from, until)| {
             let scope = Scope { from, until, ..self.scope() };
             let part = |ids: &BTreeSet<Uuid>| ids.range(from..).copied().take_while(|id| scope.covers(*id)).collect();
@@ -146,7 +147,8 @@ impl Plan {
     /// The calls that record the order, with all its events and messages.
     pub fn records(&self, order: &Order, messages: &Messages) -> Vec<Call> {
         let count = self.query.events.len().max(messages.types.len()).div_ceil(RECORDED_MAX).max(1);
-        let (mut events, mut types) = (self.query.events.iter().copied(), messages.types.clone().into_iter());
+        let mut events = self.query.events.iter().copied();
+        let mut types = messages.types.clone().into_iter();
         let call = |_| {
             let query = Query { events: events.by_ref().take(RECORDED_MAX).collect(), ..Query::default() };
             let types = types.by_ref().take(RECORDED_MAX).collect();

@@ -108,10 +108,14 @@ fn people(random: &mut Rng) -> (String, Vec<String>) {
         _ => (&["", "+", "'", ".", "_", "-"], "@mail.example"),
     };
     let joint = |random: &mut Rng| joints[random.usize(..joints.len())];
-    let (first, between, last) = (word(random, script), joint(random), word(random, script));
-    let (person, mut others) = (format!("{first}{between}{last}{end}"), Vec::new());
+    let first = word(random, script);
+    let between = joint(random);
+    let last = word(random, script);
+    let person = format!("{first}{between}{last}{end}");
+    let mut others = Vec::new();
     for _ in 0..2 {
-        let (more, joint) = (word(random, script), joint(random));
+        let more = word(random, script);
+        let joint = joint(random);
         others.extend([
             format!("{more}{joint}{person}"),
             format!("{person}{joint}{more}"),
@@ -161,7 +165,8 @@ fn a_field_is_found_among_any_bytes() {
     for _ in 0..500 {
         let value: String = (0..random.usize(6..20)).map(|_| random.alphabetic()).collect();
         let mut noise = || Vec::from_iter((0..random.usize(..40)).map(|_| random.u8(..)));
-        let (before, after) = (noise(), noise());
+        let before = noise();
+        let after = noise();
         assert_eq!(fate(&value, &[&before, value.as_bytes(), &after].join(&0)), Erased, "{value}");
         assert_eq!(fate(&value, &[&before, format!(" {value}7 ").as_bytes(), &after].concat()), Listed, "{value}");
     }
@@ -176,7 +181,8 @@ fn a_value_that_would_match_by_chance_or_never_is_refused() {
 
 #[test]
 fn a_similar_text_is_shown_in_its_context_and_erased_only_when_it_is_chosen() {
-    let (request, mut plan) = (asking("Ann Lee"), Plan::default());
+    let request = asking("Ann Lee");
+    let mut plan = Plan::default();
     let note = br#"{"note":"Leave it at the door, or else with Ann Lee"}"#;
     let mut search = Search::new(&request).unwrap();
     assert!(!search.selects("EVT", &event(note)));

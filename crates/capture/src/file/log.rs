@@ -44,7 +44,9 @@ pub(super) fn read(first: Vec<u8>, lines: &mut Records<'_>) -> Result<Capture, F
 
 /// The lines of a log with their numbers. They are counted before any is parsed, so that a log that is too long is refused at once.
 fn within_limits(first: Vec<u8>, lines: &mut Records<'_>) -> Result<Vec<(usize, Vec<u8>)>, FileError> {
-    let (mut all, mut bytes, mut next) = (Vec::new(), 0, Some(first));
+    let mut all = Vec::new();
+    let mut bytes = 0;
+    let mut next = Some(first);
     while let Some(line) = next {
         bytes += line.len();
         if all.len() == EVENTS_MAX || bytes > MEBIBYTES_MAX << 20 {

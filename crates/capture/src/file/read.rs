@@ -69,9 +69,12 @@ impl<'a> Parts<'a> {
         struct Kinded {
             kind: Kind,
         }
-        let (mut flows, mut states, mut deliveries) = (Flows::default(), Vec::new(), Vec::new());
+        let mut flows = Flows::default();
+        let mut states = Vec::new();
+        let mut deliveries = Vec::new();
         let end = loop {
-            let (number, kind) = (self.lines.number, parse::<Kinded>(&line, self.lines.number)?.kind);
+            let number = self.lines.number;
+            let kind = parse::<Kinded>(&line, self.lines.number)?.kind;
             if flows.all.len() >= self.flows_max && flow_of(kind, &line).is_some_and(|id| !flows.has(id)) {
                 break None;
             }

@@ -24,7 +24,8 @@ fn flow() -> Flow {
 
 fn text(flow: &Flow) -> String {
     let (builds, pseudonyms, gaps) = Default::default();
-    let (mut out, mut counts) = (Vec::new(), Counts::default());
+    let mut out = Vec::new();
+    let mut counts = Counts::default();
     write_header(&mut out, &Header { time: time(), selection: String::new(), builds, pseudonyms, gaps }).unwrap();
     write_flow(&mut out, flow, &mut counts).unwrap();
     write_end(&mut out, counts).unwrap();
@@ -207,7 +208,8 @@ fn parts_hold_the_same_flows_as_the_whole_file_or_are_refused() {
     let written: Vec<String> = (0..5).flat_map(|number| copy(number).map(move |line| rekeyed(line, number))).collect();
     let mut random = fastrand::Rng::with_seed(1);
     for round in 0..200 {
-        let (mut edited, flows_max) = (written.clone(), random.usize(1..7));
+        let mut edited = written.clone();
+        let flows_max = random.usize(1..7);
         if round % 2 == 1 {
             edited.swap(random.usize(..20), random.usize(..20));
         }

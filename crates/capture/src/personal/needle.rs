@@ -96,7 +96,8 @@ pub(crate) fn pieces(bytes: &[u8]) -> Vec<Piece> {
 fn push_json(json: &[u8], pieces: &mut Vec<Piece>) {
     let mut field = None;
     for token in tokens::scan(json, &BTreeSet::new()).into_iter().filter(|token| token.kind != Kind::Syntax) {
-        let (text, is_name) = (token.text(), token.kind == Kind::Name);
+        let text = token.text();
+        let is_name = token.kind == Kind::Name;
         if is_name {
             field = Some(text.clone());
         }
@@ -128,7 +129,8 @@ fn decoded_header(text: &str) -> Option<String> {
 fn has_word(text: &str, word: &str) -> bool {
     let is_end = |c: Option<char>| c.is_none_or(|c| c.is_whitespace() || ">)]\",;".contains(c));
     text.match_indices(word).any(|(at, _)| {
-        let (before, after) = (text[..at].chars().next_back(), &text[at + word.len()..]);
+        let before = text[..at].chars().next_back();
+        let after = &text[at + word.len()..];
         before.is_none_or(|c| c.is_whitespace() || "<([\",:".contains(c))
             && is_end(after.strip_prefix(['.', ':', '!', '?']).unwrap_or(after).chars().next())
     })

@@ -85,7 +85,9 @@ impl Reading {
 
     /// `step` gets the next character and the text from there on, writes its output, and returns the bytes that it used.
     fn rewritten(&self, step: impl Fn(char, &str, &mut String) -> usize) -> Self {
-        let (mut text, mut offsets, mut at) = (String::new(), Vec::new(), 0);
+        let mut text = String::new();
+        let mut offsets = Vec::new();
+        let mut at = 0;
         while let Some(first) = self.text[at..].chars().next() {
             let used = step(first, &self.text[at..], &mut text);
             offsets.resize(text.len(), self.offsets[at]);

@@ -43,7 +43,8 @@ impl Token<'_> {
 }
 
 pub(crate) fn scan<'a>(body: &'a [u8], personal_fields: &BTreeSet<String>) -> Vec<Token<'a>> {
-    let (mut tokens, mut rest) = (Vec::new(), body);
+    let mut tokens = Vec::new();
+    let mut rest = body;
     // How deep the scan is inside a personal value; none outside of one.
     let mut inside: Option<usize> = None;
     while let Some(first) = rest.first() {

@@ -52,7 +52,8 @@ impl Rewriter<'_> {
             let Sections { requests, tables, .. } = Sections::of(Some(held.take()));
             let whole =
                 |items: &[Value]| items.iter().map(|item| self.state(item, Scope::Key)).collect::<Result<_, _>>();
-            (sections.requests, sections.tables) = (whole(&requests)?, whole(&tables)?);
+            sections.requests = whole(&requests)?;
+            sections.tables = whole(&tables)?;
             *held = sections.into_state().unwrap_or_default();
         }
         for error in flow.deliveries.iter_mut().filter_map(|delivery| delivery.error.as_mut()) {
@@ -95,7 +96,9 @@ impl Rewriter<'_> {
 
     fn json(&self, json: &[u8], scope: Scope) -> Vec<u8> {
         let is_json = tokens::is_json(json);
-        let (mut out, mut unparsed, mut name) = (Vec::with_capacity(json.len()), Vec::new(), &b""[..]);
+        let mut out = Vec::with_capacity(json.len());
+        let mut unparsed = Vec::new();
+        let mut name = &b""[..];
         for token in tokens::scan(json, self.fields) {
             let rewritten = match token.kind {
                 Kind::String if CODE_NAMES.contains(&name) && !token.is_personal => Some(token.bytes.to_vec()),

@@ -209,7 +209,8 @@ mod tests {
         let after = stand_ins.apply(&flow, &kept).unwrap();
         let table = after.sections("a").start.remove(0);
         let body: Value = serde_json::from_slice(&after.events[0].raw().body).unwrap();
-        let (first, second) = (&table["mesh.rows"][0], &table["mesh.rows"][1]);
+        let first = &table["mesh.rows"][0];
+        let second = &table["mesh.rows"][1];
         assert_eq!(body, json!({ "guest": first["login"], "sku": "mug" }));
         assert_eq!([&first["id"], &first["plan"], &first["seats"]], [&second["invited_by"], &json!("gold"), &json!(3)]);
         assert!(first["id"].as_u64() < Some(4711) && table["mesh.table"] == "member", "{table}");

@@ -112,7 +112,8 @@ fn a_body_that_is_cut_or_damaged_anywhere_else_still_loses_the_value() {
     let mut random = fastrand::Rng::with_seed(7);
     for _ in 0..500 {
         let mut noise = || -> Vec<u8> { (0..random.usize(..9)).map(|_| b"{}[]:,1 \xff"[random.usize(..9)]).collect() };
-        let (before, after) = (noise(), noise());
+        let before = noise();
+        let after = noise();
         let out = replaced(1, &[&before[..], field.as_bytes(), &after[..]].concat());
         assert!(!String::from_utf8_lossy(&out).contains(GUEST), "{}", String::from_utf8_lossy(&out));
         assert!(out.starts_with(&before));
@@ -167,7 +168,8 @@ fn pseudonyms_change_no_field_name_and_leave_no_personal_value() {
         let value = awkward.get(round % 40).map_or(format!("Zo{made}ty"), |value| (*value).to_owned());
         let quoted = spellings[random.usize(..spellings.len())](&value);
         let string = |text: &str| [json!(text).to_string(), format!("\"{}\"", ascii_json(text))][round % 3 % 2].clone();
-        let (personal, note) = (string(&value), string(&format!("<< {quoted} >>")));
+        let personal = string(&value);
+        let note = string(&format!("<< {quoted} >>"));
         let kept = r#""shipping": {"quantity": 912345678.50, "free_shipping": [true, null, "kept \u00fc"]}"#;
         let body = format!(r#"{{"notes":[{note}], {kept}, "to":[{{"guest":{{"name":{personal}}}}}]}}"#);
         let error = Some(format!("<< {quoted} >>"));
@@ -198,7 +200,8 @@ fn pseudonyms_change_no_field_name_and_leave_no_personal_value() {
 #[test]
 fn a_quoted_value_gets_the_same_pseudonym_in_the_spelling_of_its_place() {
     let name = "Zoë \"Rike\" Müstermann";
-    let (nested, url) = (format!("{{\"to\":\"{}\"}}", ascii_json(name)), format!("/find?q={}", in_url(name)));
+    let nested = format!("{{\"to\":\"{}\"}}", ascii_json(name));
+    let url = format!("/find?q={}", in_url(name));
     let body = json!({ "guest": name, "title": format!("Call {name} back"), "nested": nested, "url": url });
     let after: Value = serde_json::from_slice(&replaced(1, body.to_string().as_bytes())).unwrap();
     let pseudonym = after["guest"].as_str().unwrap();
@@ -222,7 +225,8 @@ fn a_personal_number_is_replaced_where_it_is_quoted_and_stays_in_range() {
 
 #[test]
 fn a_value_is_gone_from_encoded_headers_from_the_flow_id_and_from_text_that_is_no_json() {
-    let (name, key) = ("Zoë Müstermann", "cart:zoe@example.org");
+    let name = "Zoë Müstermann";
+    let key = "cart:zoe@example.org";
     let body = json!({ "guest": [name, "zoe@example.org"] }).to_string();
     let mut raw = about(key, 1, "a.b", "c", None, body.as_bytes()).raw().clone();
     raw.headers.retain(|(header, _)| header != "ce-correlationid");
@@ -231,7 +235,8 @@ fn a_value_is_gone_from_encoded_headers_from_the_flow_id_and_from_text_that_is_n
     let mut flow = Flow { events: vec![first, event(2, "a.b", "c", None, &format!("for {name}"))], ..Flow::default() };
     pseudonyms(1).apply(&mut flow).unwrap();
 
-    let (pseudonym, metadata) = (pseudonyms(1).of(name), flow.events[0].metadata());
+    let pseudonym = pseudonyms(1).of(name);
+    let metadata = flow.events[0].metadata();
     assert_eq!(metadata.key, format!("cart:{}", pseudonyms(1).of("zoe@example.org")));
     assert_eq!(flow.id, ids::flow(&metadata.key));
     assert!(flow.events[0].raw().headers.contains(&("ce-user".to_owned(), in_url(&pseudonym))));

@@ -59,7 +59,9 @@ pub(super) fn deliveries(flow: &Flow, event: &StoredEvent, services: &Services) 
         }
         let subscribers = description.iter().flat_map(|description| &description.subscribers);
         for (name, reads) in subscribers.filter(|(_, reads)| reads.contains(&event_type)) {
-            let (service, name, reads) = (service.clone(), name.clone(), reads.clone());
+            let service = service.clone();
+            let name = name.clone();
+            let reads = reads.clone();
             steps.push(Step { action: Action::Deliver, service, name, event: event.occurrence(), reads });
         }
     }
@@ -72,7 +74,8 @@ pub(super) fn queues(flow: &Flow, services: &Services, actions: &BTreeSet<String
     for event in &flow.events {
         let begins_transaction = transaction_of(flow, event).next() == Some(event);
         let own = publisher(flow, event, services, actions).filter(|_| begins_transaction).map(|action| {
-            let (service, name) = (event.service().to_owned(), event.emitter().to_owned());
+            let service = event.service().to_owned();
+            let name = event.emitter().to_owned();
             Step { action, service, name, event: event.occurrence(), reads: Vec::new() }
         });
         for step in own.into_iter().chain(deliveries(flow, event, services)) {

@@ -40,7 +40,8 @@ pub fn in_force(owners: &[(Record, Vec<ContractFiles>)]) -> anyhow::Result<Vec<C
     let installed = owners.iter().flat_map(|(record, all)| all.iter().map(move |files| (record, files, all.len())));
     let is_original =
         |name: &str| installed.clone().any(|(record, files, _)| record.owner == name && files.name == name);
-    let (mut all, mut seen) = (Vec::<ContractFiles>::new(), BTreeSet::new());
+    let mut all = Vec::<ContractFiles>::new();
+    let mut seen = BTreeSet::new();
     for (record, files, count) in installed.clone() {
         let services = files.services()?;
         let is_copy = files.name != record.owner && count > 1 && is_original(&files.name);

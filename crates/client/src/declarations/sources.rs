@@ -92,7 +92,8 @@ impl Sources {
 
     /// The contracts that are installed in the selected mesh, and no others.
     pub async fn deployed(selection: &Selection) -> anyhow::Result<Vec<ContractFiles>> {
-        let (sources, target) = (Self::local(selection.project()?), selection.resolve()?);
+        let sources = Self::local(selection.project()?);
+        let target = selection.resolve()?;
         let (broker, installed) = sources.connect(&target).await?;
         store::contracts(&broker, &installed).await
     }
@@ -158,7 +159,8 @@ impl Contracts {
 
 /// Whether a project consumes an event that only the others publish.
 fn subscribes_to(own: &ContractFiles, others: &[ContractFiles]) -> anyhow::Result<bool> {
-    let (own, others) = (own.catalogue()?, Declarations::of(others)?.catalogue);
+    let own = own.catalogue()?;
+    let others = Declarations::of(others)?.catalogue;
     let mut consumed = own.services.iter().flat_map(|entry| &entry.reactions).map(|reaction| &reaction.on);
     Ok(consumed.any(|event| own.event(event).is_none() && others.event(event).is_some()))
 }

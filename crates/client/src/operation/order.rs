@@ -50,7 +50,8 @@ impl Order {
         missing: Missing,
     ) -> anyhow::Result<(Asked<P>, Work)> {
         let is_alone = requests.len() == 1 && missing.is_nothing();
-        let (mut asked, mut work) = (Asked::without(missing), Work::default());
+        let mut asked = Asked::without(missing);
+        let mut work = Work::default();
         for (service, request) in requests {
             let preview = match self.earlier(broker, &service).await {
                 Ok(Some(earlier)) => {

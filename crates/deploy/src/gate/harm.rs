@@ -77,7 +77,8 @@ pub(super) fn of_change(reader: &Service, before: &Services, after: &Services) -
 }
 
 fn causes(reader: &Service, subscriber: &DeclaredSubscriber, publishers: &Services, past: &[Version]) -> Vec<Cause> {
-    let (event, absent) = (&subscriber.event, Service::default());
+    let event = &subscriber.event;
+    let absent = Service::default();
     let publisher = publishers.get(Roles::owner(event)).unwrap_or(&absent);
     if publisher.is_only_consumer {
         return Vec::new();
@@ -139,7 +140,8 @@ impl Harm {
 
     /// The order of deployments in which the service `by` can make its change safely.
     pub(super) fn safe_sequence(&self, by: &str) -> Option<String> {
-        let (Self { service, subscriber, event, .. }, publisher) = (self, self.publisher());
+        let Self { service, subscriber, event, .. } = self;
+        let publisher = self.publisher();
         let migration = format!("deploy {service} on the new version; then drop the old one");
         Some(match self.cause {
             Cause::Awaited | Cause::Edit { .. } => return None,
@@ -155,7 +157,8 @@ impl Harm {
 
 impl fmt::Display for Harm {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (event, publisher) = (&self.event, self.publisher());
+        let event = &self.event;
+        let publisher = self.publisher();
         let what = match &self.cause {
             Cause::Awaited => format!("{event}, which no deployed service declares"),
             Cause::Withdrawn => format!("{event}, which {publisher} no longer publishes"),

@@ -22,7 +22,8 @@ impl Registry {
     /// Reads the contracts that these records refer to. Contracts that are damaged leave their services unchecked, so that one
     /// owner cannot block all others, nor its own repair.
     pub async fn read(broker: &Broker, installed: &Installed) -> anyhow::Result<Self> {
-        let (mut owners, mut versions) = (Vec::new(), Vec::new());
+        let mut owners = Vec::new();
+        let mut versions = Vec::new();
         for record in &installed.0 {
             let earlier = record.history.earlier.iter().rev();
             let earlier = earlier.map(|it| (&it.contracts, it.applied_at, Some(it.replaced_at)));

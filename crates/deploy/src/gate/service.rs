@@ -67,7 +67,8 @@ impl Service {
     fn of(entry: &ServiceEntry, files: &ContractFiles) -> anyhow::Result<Self> {
         let mut service = Self { name: entry.service.clone(), ..Self::default() };
         for declared in &entry.events {
-            let (event, major) = (declared.event_type.qualified_name(), declared.event_type.major);
+            let event = declared.event_type.qualified_name();
+            let major = declared.event_type.major;
             let schema = files.schema(&format!("schemas/{event}/v{major}/r{}.schema.json", declared.revision))?;
             service.schemas.extend(schema.map(|schema| (declared.event_type.to_string(), schema)));
             service.events.entry(event).or_default().insert(major);

@@ -88,7 +88,8 @@ impl<'a> Pause<'a> {
     }
 
     async fn request(&self, deadline: Value, outcome: &str) -> anyhow::Result<()> {
-        let (service, body) = (self.service, json!({ "pause_until": deadline }));
+        let service = self.service;
+        let body = json!({ "pause_until": deadline });
         let reply = self.broker.api(&format!("CONSUMER.PAUSE.{STREAM}.{service}"), &body).await;
         reply.map(drop).map_err(|error| error.during(format!("the durable consumer of {service} was not {outcome}")))
     }

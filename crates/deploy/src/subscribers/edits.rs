@@ -55,7 +55,9 @@ pub fn unsafe_edits(declaration: &Declaration, live: &Live, installed: &Installe
 
 impl fmt::Display for UnsafeEdit {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (service, name, event) = (&self.service, Escaped(&self.subscriber), Escaped(&self.event));
+        let service = &self.service;
+        let name = Escaped(&self.subscriber);
+        let event = Escaped(&self.event);
         match &self.edit {
             Edit::RenamedTo(new) => write!(
                 f,

@@ -69,7 +69,8 @@ fn only_a_subscriber_that_an_earlier_release_delivered_to_is_adopted() {
 
 #[test]
 fn retiring_removes_only_a_filter_that_nothing_needs_and_never_the_last() {
-    let (b, c) = ("evt.a.b.v1.*", "evt.a.c.v1.*");
+    let b = "evt.a.b.v1.*";
+    let c = "evt.a.c.v1.*";
     let retired = |mut config: Config, file: Option<Config>| (retire(&mut config, "book", file.as_ref()), config);
     let both = consumer(&[b, c], &[("book", "a.b"), ("mail", "a.c")]);
     assert_eq!(retired(both.clone(), None), (vec![b.to_owned()], consumer(&[c], &[("mail", "a.c")])));

@@ -128,7 +128,8 @@ fn change() -> impl Strategy<Value = Change> {
 }
 
 fn changed(mut raw: RawMessage, change: Change) -> RawMessage {
-    let (headers, bytes) = (raw.headers.len().max(1), raw.body.len().max(1));
+    let headers = raw.headers.len().max(1);
+    let bytes = raw.body.len().max(1);
     match change {
         Change::Value(at, text) => {
             raw.headers.iter_mut().skip(at % headers).take(1).for_each(|line| line.1 = text.clone());

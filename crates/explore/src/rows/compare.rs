@@ -46,7 +46,8 @@ struct Unequal<'r> {
 impl Comparison<'_> {
     /// All differences between the rows that two orders have left. `start` has the rows on which both began.
     pub(crate) fn between(&self, start: &[Row], first: &[Row], second: &[Row]) -> Vec<Difference> {
-        let (first, second) = (self.without_new_numbers(start, first), self.without_new_numbers(start, second));
+        let first = self.without_new_numbers(start, first);
+        let second = self.without_new_numbers(start, second);
         let Unequal { pairs, only_first, only_second } = self.unequal(&first, &second);
         let mut differences = Vec::from_iter(pairs.into_iter().flat_map(|(one, other)| self.of_rows(one, other)));
         differences.extend(only_first.into_iter().map(|row| self.missing([self.describe(row), NO_ROW.to_owned()])));
@@ -135,7 +136,8 @@ impl Comparison<'_> {
     }
 
     fn of_rows(&self, one: &Row, other: &Row) -> Vec<Difference> {
-        let (first, second) = (self.comparer.counted(one), self.comparer.counted(other));
+        let first = self.comparer.counted(one);
+        let second = self.comparer.counted(other);
         let columns = BTreeSet::from_iter(first.keys().chain(second.keys()).copied());
         let difference = |column: &str| Difference {
             column: Some(column.to_owned()),

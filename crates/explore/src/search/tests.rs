@@ -92,7 +92,8 @@ async fn the_counts_are_those_of_a_brute_force_enumeration_and_the_failure_is_re
             needs: random.usize(..7),
             outcomes: 1 + usize::from(random.u8(..5) == 0),
         };
-        let (mut toy, mut ends) = (Toy((0..7).map(rule).collect()), BTreeMap::new());
+        let mut toy = Toy((0..7).map(rule).collect());
+        let mut ends = BTreeMap::new();
         toy.enumerate(State::default(), &[], &mut ends);
         let mut expected = Interleavings::default();
         for state in ends.into_values() {

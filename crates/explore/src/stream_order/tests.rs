@@ -81,7 +81,8 @@ impl Model {
             found.insert(walk.handled.join(" "));
         }
         for step in possible {
-            let (mut next, published) = (walk.clone(), self.published_by(step));
+            let mut next = walk.clone();
+            let published = self.published_by(step);
             let (service, name) = self.steps.taker(step);
             next.handled.extend((service == "tickets").then(|| name.to_owned()));
             next.histories[step.service].done.insert(step.action);
@@ -169,7 +170,8 @@ fn a_failing_call_holds_back_the_later_events_of_its_key_for_every_subscriber() 
 
 #[test]
 fn the_captured_events_of_another_project_keep_their_order() {
-    let (placed, confirmed) = (sample(1, "shop.placed", "k", "{}"), sample(2, "orders.confirmed", "k", "{}"));
+    let placed = sample(1, "shop.placed", "k", "{}");
+    let confirmed = sample(2, "orders.confirmed", "k", "{}");
     let mut raw = confirmed.raw().clone();
     raw.headers.push((headers::CE_CAUSATIONID.to_owned(), placed.id().to_string()));
     let confirmed = StoredEvent::new(raw, 2, confirmed.stored_at()).unwrap();

@@ -63,7 +63,8 @@ mod tests {
 
     #[test]
     fn the_error_of_a_handler_stays_in_its_line() {
-        let (subscriber, error) = ("charge".to_owned(), "no\n  paid\u{202e}".to_owned());
+        let subscriber = "charge".to_owned();
+        let error = "no\n  paid\u{202e}".to_owned();
         let cause = Cause::Retrying { subscriber, attempt: 2, attempts_max: None, next_at: None, error };
         assert_eq!(cause.to_string(), r"retrying: charge failed 2 times: no\n  paid\u{202e}");
     }

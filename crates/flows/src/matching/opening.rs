@@ -84,7 +84,8 @@ fn pairs(lineage: &Lineage<'_>, openers: &[usize], partners: &[usize], ends: &[S
     let is_about_all = |at: usize| lineage.is_by_starter(at) || ends.iter().any(|end| end == lineage.names[at]);
     let origins = openers.first().map(|first| origins(lineage, lineage.names[*first], None)).unwrap_or_default();
     // Among parts that share a key, a reply to one of them concerns only that one.
-    let (mut replies, mut others) = (HashMap::new(), Vec::new());
+    let mut replies = HashMap::new();
+    let mut others = Vec::new();
     for &at in partners {
         let is_reply = |it: &Origin| !it.is_gathered && lineage.keys[it.opener] == lineage.keys[at];
         match origins[at].filter(is_reply).filter(|_| !is_about_all(at)) {

@@ -17,7 +17,8 @@ fn services() -> Vec<ServiceEntry> {
 
 /// The causes, when the services have handled all that they are asked about except the `failing` events.
 fn diagnosed(timeline: &Timeline, failing: &[(u128, &str)]) -> Vec<String> {
-    let (services, none) = (services(), Evidence::default());
+    let services = services();
+    let none = Evidence::default();
     let reply = |(service, (events, _)): (String, (Vec<Uuid>, _))| {
         let delivered = |event_id: Uuid| {
             let state = failing.iter().find(|(id, _)| *id == event_id.as_u128()).map_or("handled", |(_, state)| state);

@@ -74,7 +74,8 @@ impl<'a> Text<'a> {
 
     /// The line of one event, or of several like ones.
     fn row(&self, events: &[&TimelineEvent]) -> [String; 5] {
-        let (first, last) = (events[0], events[events.len() - 1]);
+        let first = events[0];
+        let last = events[events.len() - 1];
         if let Some(act) = Recorded::of(self.timeline.flow_id, first) {
             let phrase = (self.mask)(&act.phrase());
             return [offset(first), first.service.clone(), "(operator)".to_owned(), phrase, String::new()];
@@ -211,7 +212,8 @@ fn owed(expected: &Expected, parts: Option<String>) -> String {
         due => format!("due in {}", duration(due)),
     };
     let due = Vec::from_iter(parts.into_iter().chain([due])).join(" ");
-    let (owner, what) = (&expected.owner, join(&expected.expect, " or "));
+    let owner = &expected.owner;
+    let what = join(&expected.expect, " or ");
     match join(&expected.because_of, " and ") {
         // A request scheduled it.
         causes if causes.is_empty() => format!("{owner} owes {what}; {due}"),

@@ -37,7 +37,8 @@ fn a_mistake_in_the_signature_shows_its_form() {
         &["async fn f(tx: &mut Tx, id: u8, body: B)", "async fn f(tx: &mut Tx, body: &B)"],
     ];
     for ((expand, usage, arguments, correct), own) in ATTRIBUTES.into_iter().zip(own) {
-        let (blocking, generic) = (correct.replace("async ", ""), correct.replace("f(", "f<E>("));
+        let blocking = correct.replace("async ", "");
+        let generic = correct.replace("f(", "f<E>(");
         for signature in [&*blocking, &generic, "async fn f(event: E)"].iter().chain(own) {
             let refusal = refusal(expand, arguments, signature);
             assert!(refusal.contains(usage.signature), "{signature}: {refusal}");

@@ -85,7 +85,8 @@ impl Parse for SagaArguments {
 
 impl Parse for StepArguments {
     fn parse(input: ParseStream<'_>) -> Result<Self> {
-        let (mut step, mut seen) = (Self::default(), Vec::new());
+        let mut step = Self::default();
+        let mut seen = Vec::new();
         while !input.is_empty() {
             let unexpected = input.error(STEP);
             match label(input, &mut seen)?.as_deref() {
@@ -114,7 +115,9 @@ fn is_arm(input: ParseStream<'_>) -> bool {
 }
 
 fn arms(input: ParseStream<'_>) -> Result<Vec<Arm>> {
-    let (pattern, _, value): (_, Token![=>], Expr) = (Pat::parse_multi(input)?, input.parse()?, input.parse()?);
+    let pattern = Pat::parse_multi(input)?;
+    let _: Token![=>] = input.parse()?;
+    let value: Expr = input.parse()?;
     let patterns = match pattern {
         Pat::Or(alternatives) => alternatives.cases.into_iter().collect(),
         single => vec![single],
@@ -136,7 +139,8 @@ fn label(input: ParseStream<'_>, seen: &mut Vec<Ident>) -> Result<Option<String>
     if !input.peek2(Token![=]) || input.peek2(Token![=>]) {
         return Ok(None);
     }
-    let (label, _): (Ident, Token![=]) = (input.parse()?, input.parse()?);
+    let label: Ident = input.parse()?;
+    let _: Token![=] = input.parse()?;
     if seen.contains(&label) {
         return Err(Error::new(label.span(), format!("`{label}` is given twice")));
     }
@@ -165,8 +169,12 @@ fn list<T: Parse>(input: ParseStream<'_>) -> Result<Vec<T>> {
 fn upcast_arguments(input: ParseStream<'_>) -> Result<(u16, Expr)> {
     let inner;
     parenthesized!(inner in input);
-    let (_, _, version, _): (from, Token![=], LitInt, Token![,]) =
-        (inner.parse()?, inner.parse()?, inner.parse()?, inner.parse()?);
-    let (_, _, function): (with, Token![=], Expr) = (inner.parse()?, inner.parse()?, inner.parse()?);
+    let _: from = inner.parse()?;
+    let _: Token![=] = inner.parse()?;
+    let version: LitInt = inner.parse()?;
+    let _: Token![,] = inner.parse()?;
+    let _: with = inner.parse()?;
+    let _: Token![=] = inner.parse()?;
+    let function: Expr = inner.parse()?;
     Ok((version.base10_parse()?, function))
 }

@@ -52,7 +52,8 @@ impl Background {
         let failures = tasks.entry(task).or_default();
         failures.in_row = failures.in_row.saturating_add(1);
         failures.error = error.to_string().chars().take(ERROR_CHARS_MAX).collect();
-        let (in_row, error) = (failures.in_row, failures.error.as_str());
+        let in_row = failures.in_row;
+        let error = failures.error.as_str();
         metrics::background_failing(task, in_row >= FAILING_FROM);
         if in_row == 1 {
             tracing::warn!(task, error, "background work failed; it is tried again");

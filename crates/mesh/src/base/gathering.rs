@@ -63,7 +63,8 @@ impl<M> Gathering<M> {
         OptionFuture::from(lingers_until.map(|until| timeout_at(until, self.until_enough_wait()))).await;
         loop {
             let overdue_at = {
-                let (mut state, now) = (self.state(), Instant::now());
+                let mut state = self.state();
+                let now = Instant::now();
                 if let size @ 1.. = state.sharing.start(state.waiting.len(), now) {
                     let (members, run) = state.take(place.arrival, size, now);
                     return Some((members, Turn { gathering: self, run, sample: None }));
@@ -156,7 +157,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn those_that_arrive_during_a_transaction_share_the_next_as_soon_as_it_has_ended() {
-        let (gathering, begun) = (measured(10).await, Instant::now());
+        let gathering = measured(10).await;
+        let begun = Instant::now();
         let first = gathering.join(0).await.unwrap();
         let (groups, ()) = tokio::join!(groups(&gathering, 1..=3), async { drop(first) });
         assert_eq!((groups, begun.elapsed()), (vec![vec![1, 2, 3]], Duration::ZERO));
@@ -164,7 +166,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_stuck_transaction_holds_up_no_full_group_and_the_rest_only_until_it_is_overdue() {
-        let (gathering, begun) = (measured(10).await, Instant::now());
+        let gathering = measured(10).await;
+        let begun = Instant::now();
         let _stuck = gathering.join(0).await.unwrap();
         assert_eq!(groups(&gathering, 1..=10).await, [Vec::from_iter(1..=10)]);
         assert_eq!(begun.elapsed(), Duration::ZERO);

@@ -96,7 +96,8 @@ pub(crate) struct Sample {
 impl Sharing {
     /// With a `most` of 1, nothing shares and nothing waits.
     pub(crate) fn new(most: usize) -> Self {
-        let (running, allowed) = (HashMap::new(), f64::from(count(most)));
+        let running = HashMap::new();
+        let allowed = f64::from(count(most));
         Self {
             most,
             allowed,

@@ -68,7 +68,9 @@ mod tests {
 
     /// Settles a message every `gap` milliseconds for two seconds. Returns the longest wait for an acknowledgement.
     fn longest_wait(gap: u64, window: i64, unsettled: usize) -> u64 {
-        let (mut batch, begun, mut waits) = (AckBatch::new(), Instant::now(), Vec::new());
+        let mut batch = AckBatch::new();
+        let begun = Instant::now();
+        let mut waits = Vec::new();
         batch.set_window(window);
         for millis in 0..3_000 {
             let now = begun + Duration::from_millis(millis);

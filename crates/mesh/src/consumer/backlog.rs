@@ -29,7 +29,8 @@ pub(super) async fn park<I: Inbox>(delivery: &Delivery<I>, backlogs: &[Vec<Pendi
     let mut waiting = Vec::new();
     for pending in backlogs.iter().flatten() {
         for (subscriber, next) in &pending.open {
-            let (incoming, tenant) = (Arc::clone(&pending.incoming), pending.tenant.map(|tenant| tenant.id));
+            let incoming = Arc::clone(&pending.incoming);
+            let tenant = pending.tenant.map(|tenant| tenant.id);
             waiting.push(Waiting::new(&**subscriber, incoming, *next, tenant, &delivery.order_setting));
         }
     }

@@ -45,7 +45,8 @@ impl<I: Inbox> Source for CatchUp<I> {
                 subjects.extend((0..ordering::BUCKETS).filter_map(|bucket| Some((bucket, narrow(filter, bucket)?))));
             }
         }
-        let (delivered, acknowledged) = (position(&info.delivered), position(&info.ack_floor));
+        let delivered = position(&info.delivered);
+        let acknowledged = position(&info.ack_floor);
         Ok(Consumer { delivered, acknowledged, start: start(&info), subjects })
     }
 
@@ -54,7 +55,8 @@ impl<I: Inbox> Source for CatchUp<I> {
     }
 
     async fn events(&self, subject: &str, mut unread: Range<u64>) -> anyhow::Result<Events<Self::Message>> {
-        let (stream, mut events) = (self.stream(), Vec::new());
+        let stream = self.stream();
+        let mut events = Vec::new();
         while !unread.is_empty() {
             for message in stream.page(subject, &mut unread, PAGE).await? {
                 let incoming = Incoming::new(message.raw, message.sequence, message.stored_at, false);

@@ -68,7 +68,8 @@ impl<Context: Send + 'static> Declarations<Context> {
         readiness: Readiness,
     ) -> Self {
         let now = Instant::now();
-        let ((publish, latest), (wanted, wishes)) = (watch::channel(None), watch::channel(now));
+        let (publish, latest) = watch::channel(None);
+        let (wanted, wishes) = watch::channel(now);
         let reader = Reader { name, broker, registry, delivery, readiness, publish };
         Self { latest, needed: now, wanted, _reader: AbortOnDropHandle::new(tokio::spawn(reader.run(wishes, now))) }
     }

@@ -87,7 +87,8 @@ async fn probe_all<I: Inbox>(inbox: &I, registry: &Registry<I::Context>) -> Resu
 
 /// Runs a subscriber's probe in its own task, so that a panic or a hang counts as a failed probe and probing continues.
 async fn answers<Context: 'static>(subscriber: Arc<dyn ErasedSubscriber<Context>>) -> Result<(), Outage> {
-    let (name, timeout) = (subscriber.name(), subscriber.policy().timeout);
+    let name = subscriber.name();
+    let timeout = subscriber.policy().timeout;
     let outage = move |error: anyhow::Error| Outage(format!("{name}: {}", text_of(&error)));
     let mut task = tokio::spawn(async move { subscriber.probe().await.map_err(outage) });
     match tokio::time::timeout(patience::limit(timeout), &mut task).await {

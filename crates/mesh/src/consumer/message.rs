@@ -75,7 +75,8 @@ impl Arrived {
         }
         let position = Position { bucket: bucket_of(&message.subject), sequence: info.stream_sequence };
         let delivery = ordering::Delivery { number: info.consumer_sequence, position };
-        let (stored_at, is_redelivery) = (Timestamp::from_offset(info.published), info.delivered > 1);
+        let stored_at = Timestamp::from_offset(info.published);
+        let is_redelivery = info.delivered > 1;
         Ok(Self { delivery, message, reply, stored_at, is_redelivery })
     }
 }
@@ -137,7 +138,8 @@ impl<Context> Pending<Context> {
         let running_max = subscribers.iter().filter_map(|it| it.calls_max()).min().unwrap_or(usize::MAX);
         let tenant = subscribers.iter().find_map(|it| it.tenant(&incoming)).map(|id| Tenant { id, running_max });
         let open: Vec<_> = subscribers.into_iter().map(|it| (it, Next::on_arrival(&incoming))).collect();
-        let (incoming, has_subscribers) = (Arc::new(incoming), !open.is_empty());
+        let incoming = Arc::new(incoming);
+        let has_subscribers = !open.is_empty();
         Self { incoming, open, has_subscribers, has_absent: false, tenant, position, receipt: None }
     }
 

@@ -143,13 +143,15 @@ impl<I: Inbox> Consumer<I> {
         watchdog.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let context = Arc::clone(&self.delivery.context);
         while !soft.is_cancelled() {
-            let (is_verified, is_declared) = (context.history.is_verified(), self.declarations.current().is_some());
+            let is_verified = context.history.is_verified();
+            let is_declared = self.declarations.current().is_some();
             if self.acks.is_due(Instant::now(), self.lanes.waiting().map(drop).chain(self.workers.in_work().map(drop)))
             {
                 self.send_acks().await;
             }
             self.update_share(false).await;
-            let (now, wants_more) = (Instant::now(), self.wants_more());
+            let now = Instant::now();
+            let wants_more = self.wants_more();
             let retry_at = self.lanes.release_due(now.into_std()).map(Instant::from_std);
             let relieve_at = self.relieve_window(now);
             self.delivery.held.are(self.lanes.held());
@@ -170,7 +172,10 @@ impl<I: Inbox> Consumer<I> {
                 () = self.declarations.until_current(), if !is_declared => {}
                 () = self.gaps.looked() => {}
                 () = context.connections.freed(), if self.lanes.waiting_count() > 0 && self.workers.has_free_worker() => {}
-                () = context.links.back(), if self.is_paused => (self.is_paused, self.last_message) = (false, Instant::now()),
+                () = context.links.back(), if self.is_paused => {
+                    self.is_paused = false;
+                    self.last_message = Instant::now();
+                }
                 _ = progress.tick() => {
                     self.keep_alive().await;
                     self.follow_database().await;
@@ -211,7 +216,8 @@ impl<I: Inbox> Consumer<I> {
             Ok(arrived) => arrived,
             Err(error) => return tracing::error!(%error, "ignored a message that is not from the durable consumer"),
         };
-        let (delivery, pending) = (arrived.delivery, || Pending::new(arrived, source, &self.registry));
+        let delivery = arrived.delivery;
+        let pending = || Pending::new(arrived, source, &self.registry);
         match &mut self.replica {
             Some(replica) => replica.share.deliver(delivery, pending, &mut self.lanes, self.last_message.into_std()),
             None => self.lanes.push(pending()),

@@ -37,7 +37,8 @@ impl Peers {
             context.background.succeeded(TASK);
             return Ok(None);
         }
-        let (client, refusals) = (broker.connection().client, broker.events().refusals());
+        let client = broker.connection().client;
+        let refusals = broker.events().refusals();
         let subject = Subject::from(format!("mesh.replicas.{}", context.name));
         let mut subscriber = client.subscribe(subject.clone()).await?;
         client.publish(subject.clone(), Bytes::new()).await?;

@@ -124,9 +124,11 @@ impl Puller {
         let config = &consumer.cached_info().config;
         let pin = Pin::wanted(config, pin);
         let (batch, max_bytes) = if peers.is_some() { SHARED_REQUEST } else { (REQUEST_MESSAGES, 0) };
-        let (batch, max_bytes) = (within(config.max_batch, batch), within(config.max_bytes, max_bytes));
+        let batch = within(config.max_batch, batch);
+        let max_bytes = within(config.max_bytes, max_bytes);
         let expires = if config.max_expires.is_zero() { EXPIRES } else { config.max_expires.min(EXPIRES) };
-        let (client, jetstream) = (connection.client.clone(), connection.jetstream.clone());
+        let client = connection.client.clone();
+        let jetstream = connection.jetstream.clone();
         let own = client.new_inbox();
         let (inbox, subscribed) = match own.rsplit_once('.').filter(|_| peers.is_some()) {
             Some((prefix, unique)) => (format!("{prefix}.deliveries.{unique}"), format!("{prefix}.deliveries.*")),

@@ -96,7 +96,8 @@ impl<I: Inbox> Consumer<I> {
         if let Pull::Open(puller) = &mut self.pull
             && self.broker.events().is_connected()
         {
-            let (rest, source) = (puller.finish().await, puller.source(self.broker.events()));
+            let rest = puller.finish().await;
+            let source = puller.source(self.broker.events());
             rest.into_iter().for_each(|message| self.take(message, source.clone()));
         }
     }

@@ -59,7 +59,8 @@ impl<I: Inbox> Replica<I> {
             None => self.share.failed(lanes, now),
             Some(Answer::Located(position)) => self.share.located(position, lanes, now),
             Some(Answer::Read(read)) => {
-                let (undelivered, number) = (self.share.caught_up(read, lanes), self.share.latest_number());
+                let undelivered = self.share.caught_up(read, lanes);
+                let number = self.share.latest_number();
                 let catch_up = Arc::clone(&self.catch_up);
                 // A nak that is not sent only leaves its message in the window until `ack_wait` has passed.
                 tokio::spawn(async move { catch_up.ask_for_redelivery(undelivered, number).await });
@@ -81,13 +82,16 @@ impl<I: Inbox> Replica<I> {
 impl<I: Inbox> Consumer<I> {
     /// Keeps, starts or ends this replica's share of the buckets, as the new pull requires.
     pub(super) fn resume_share(&mut self, puller: &Puller) {
-        let (info, now) = (puller.consumer.cached_info(), Instant::now().into_std());
+        let info = puller.consumer.cached_info();
+        let now = Instant::now().into_std();
         let context = Arc::clone(&self.delivery.context);
         match (&mut self.replica, puller.peers.is_some()) {
             (Some(replica), true) => replica.share.resume(position(&info.delivered), now),
             (None, true) => {
-                let (broker, inbox) = (Arc::clone(&self.broker), self.delivery.inbox.clone());
-                let (registry, declared) = (self.registry.clone(), self.declarations.subscribe());
+                let broker = Arc::clone(&self.broker);
+                let inbox = self.delivery.inbox.clone();
+                let registry = self.registry.clone();
+                let declared = self.declarations.subscribe();
                 self.replica = Some(Replica {
                     share: Share::new(context.instance, position(&info.delivered), info.num_waiting > 0, now),
                     catch_up: Arc::new(CatchUp { name: self.name, broker, inbox, registry, declared }),
@@ -107,7 +111,8 @@ impl<I: Inbox> Consumer<I> {
     /// Takes over and releases buckets, and tells the other replicas.
     pub(super) async fn update_share(&mut self, is_stopping: bool) {
         let Some(replica) = &mut self.replica else { return };
-        let (context, buckets_before) = (&self.delivery.context, replica.share.buckets());
+        let context = &self.delivery.context;
+        let buckets_before = replica.share.buckets();
         let changes = context.history.changes();
         // A sidecar whose program has never worked would only hold up the keys that it took from a working replica.
         let stays_out =

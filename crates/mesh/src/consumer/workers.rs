@@ -271,8 +271,10 @@ impl<I: Inbox> Consumer<I> {
             Answer::Outage => {
                 self.lanes.restore(vec![pending]);
                 if self.gate.close() {
-                    let (gate, soft) = (Arc::clone(&self.gate), soft.clone());
-                    let (inbox, registry) = (self.delivery.inbox.clone(), self.registry.clone());
+                    let gate = Arc::clone(&self.gate);
+                    let soft = soft.clone();
+                    let inbox = self.delivery.inbox.clone();
+                    let registry = self.registry.clone();
                     let clock = Arc::clone(&self.delivery.context.clock);
                     tokio::spawn(async move { gate.probe(&inbox, &registry, &clock, &soft).await });
                 }

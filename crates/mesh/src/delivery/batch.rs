@@ -49,7 +49,8 @@ impl<I: Inbox> Delivery<I> {
     /// delivered alone.
     pub(crate) async fn deliver_batch(&self, units: Vec<Unit<I::Context>>) -> Vec<Option<Verdict>> {
         let mut verdicts = vec![None; units.len()];
-        let (mut to_run, mut to_park) = (Vec::new(), Vec::new());
+        let mut to_run = Vec::new();
+        let mut to_park = Vec::new();
         for (index, unit) in units.into_iter().enumerate() {
             if unit.subscriber.kind() == Kind::Absent {
                 to_park.push((index, (unit, absent::outcome())));

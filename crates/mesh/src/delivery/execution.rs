@@ -93,7 +93,8 @@ async fn guarded<I: Inbox>(
     let holds_connection = subscriber.kind().is_transaction_in_rust();
     let overdue = Arc::new(OnceLock::new());
     let kept_by_task = (running, Arc::clone(&overdue));
-    let (inbox, subscriber) = (delivery.inbox.clone(), Arc::clone(subscriber));
+    let inbox = delivery.inbox.clone();
+    let subscriber = Arc::clone(subscriber);
     // Boxed, because every future around this one would grow with it, until an unoptimised build overflows its stack.
     let work = Box::pin(async move {
         let _kept = kept_by_task;

@@ -38,7 +38,8 @@ impl Incoming {
         let may_be_scoped = metadata.as_ref().is_ok_and(|it| it.is_external() && it.occurrence_id.is_some());
         let unscoped = may_be_scoped.then(|| peek(&raw.clone().unscoped()).ok()).flatten();
         let unscoped_id = unscoped.map(|metadata| metadata.occurrence()).filter(|unscoped| *unscoped != id);
-        let (received_at, handler_time) = (Instant::now(), HandlerTime::default());
+        let received_at = Instant::now();
+        let handler_time = HandlerTime::default();
         let quoted_input = Mutex::default();
         Self {
             raw,

@@ -94,10 +94,13 @@ pub(crate) struct Delivery<I> {
 
 impl<I: Inbox> Delivery<I> {
     pub(crate) fn new(inbox: I, context: Arc<ServiceContext>, newer_version_wait: Duration) -> Self {
-        let (running, suspects) = (Executions::default(), Suspects::default());
-        let (held, order) = (HeldMessages::default(), KeyOrder::default());
+        let running = Executions::default();
+        let suspects = Suspects::default();
+        let held = HeldMessages::default();
+        let order = KeyOrder::default();
         let soft = CancellationToken::new();
-        let (pacing, order_setting) = (Pacing::default(), OrderSetting::default());
+        let pacing = Pacing::default();
+        let order_setting = OrderSetting::default();
         Self {
             inbox,
             context,

@@ -142,7 +142,8 @@ impl<Context> dyn ErasedSubscriber<Context> + '_ {
 
     /// The policy of a whole delivery. The one in the options leaves out what follows a request.
     pub(crate) fn policy(&self) -> Policy {
-        let (kind, options) = (self.kind(), self.options());
+        let kind = self.kind();
+        let options = self.options();
         let mut policy = options.policy;
         if kind.makes_requests() {
             // The result of a library's call may be posted after the call.
@@ -403,7 +404,8 @@ impl<S: BatchSubscriber> PendingBatch<S> {
         if handled.len() == self.received.len() {
             return Ok(handled);
         }
-        let (answers, events) = (handled.len(), self.received.len());
+        let answers = handled.len();
+        let events = self.received.len();
         Err(Failure::Retry(anyhow::anyhow!("the handler gave {answers} answers for {events} events")))
     }
 }

@@ -54,9 +54,12 @@ pub(crate) fn kept(context: &ServiceContext, letter: &DeadLetter<'_>, incoming: 
     } else {
         dead_lettered(subscriber, incoming.id(), reason, &detail);
     }
-    let (subscriber, event_id) = (letter.subscriber.to_owned(), letter.event_id);
-    let (event_type, key) = (letter.event_type.to_owned(), letter.key.to_owned());
-    let (flow_id, sequence) = (letter.correlation_id, incoming.stream_sequence());
+    let subscriber = letter.subscriber.to_owned();
+    let event_id = letter.event_id;
+    let event_type = letter.event_type.to_owned();
+    let key = letter.key.to_owned();
+    let flow_id = letter.correlation_id;
+    let sequence = incoming.stream_sequence();
     let event = if letter.behind.is_some() {
         OpsEvent::ParkedOutOfOrder { subscriber, event_id, event_type, key, flow_id, sequence, behind: letter.behind }
     } else {

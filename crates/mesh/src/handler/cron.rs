@@ -108,9 +108,13 @@ impl Cron {
 
     /// Ticks until the process stops.
     pub(crate) fn start(self: Arc<Self>, mesh: &Mesh) {
-        let (name, pool, context) = (self.name, mesh.pool().clone(), Arc::clone(mesh.context()));
+        let name = self.name;
+        let pool = mesh.pool().clone();
+        let context = Arc::clone(mesh.context());
         let tick = move || {
-            let (cron, pool, context) = (Arc::clone(&self), pool.clone(), Arc::clone(&context));
+            let cron = Arc::clone(&self);
+            let pool = pool.clone();
+            let context = Arc::clone(&context);
             async move {
                 if context.latest_poll.shows(|pending| cron.runs_later(pending)) {
                     return Ok(Progress::Idle);
@@ -144,7 +148,8 @@ impl Cron {
             self.name,
             context.simulated_time.get(),
         );
-        let (row, schedule) = (row.fetch_one(pool).await?, self.schedule()?);
+        let row = row.fetch_one(pool).await?;
+        let schedule = self.schedule()?;
         let next = schedule.next_after(row.now)?;
         // A stored time after `next` is that of an earlier build's schedule.
         if row.next_at.is_some_and(|stored| row.now < stored && stored <= next) {

@@ -39,7 +39,8 @@ use crate::nats::bucket::{Bucket, bucket_name};
 ///     const NAME: &'static str = "record-trip";
 ///
 ///     async fn handle(&self, kv: &mut Kv, received: Received<TripRequested>) -> Result<Handled, Failure> {
-///         let (trips, key) = (kv.bucket("trips"), received.metadata.id.to_string());
+///         let trips = kv.bucket("trips");
+///         let key = received.metadata.id.to_string();
 ///         if trips.get::<String>(&key).await?.is_some() {
 ///             return Ok(Handled::NoEffect("already_recorded"));
 ///         }

@@ -56,7 +56,8 @@ impl Admission {
 
     pub(super) fn answered(&self, now: Instant, is_backlogged: bool) {
         let mut load = self.load();
-        (load.answer, load.is_asking) = (Some((now, is_backlogged)), false);
+        load.answer = Some((now, is_backlogged));
+        load.is_asking = false;
     }
 
     fn load(&self) -> MutexGuard<'_, Load> {
@@ -81,7 +82,8 @@ mod tests {
 
     #[test]
     fn a_backlog_refuses_requests_until_it_is_gone_or_the_answer_is_old() {
-        let (admission, now) = (Admission::default(), Instant::now());
+        let admission = Admission::default();
+        let now = Instant::now();
         assert_eq!([admission.begin_asking(now), admission.begin_asking(now + ASK_EVERY)], [true, false]);
         admission.answered(now, true);
         assert!(admission.admit(now).is_none());
@@ -93,7 +95,8 @@ mod tests {
 
     #[test]
     fn a_burst_is_admitted_and_a_standing_queue_is_not() {
-        let (admission, now) = (Admission::default(), Instant::now());
+        let admission = Admission::default();
+        let now = Instant::now();
         let mut admitted: Vec<_> = (0..1_000).map(|_| admission.admit(now).unwrap()).collect();
         let later = now + BURST;
         assert!(admission.admit(later).is_none());

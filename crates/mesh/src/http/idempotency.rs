@@ -370,8 +370,12 @@ pub(super) async fn store_all(tx: &mut Tx, operation: &str, done: &[(&Claim, Uui
     if done.is_empty() {
         return Ok(());
     }
-    let (mut keys, mut fingerprints, mut root_ids) = (Vec::new(), Vec::new(), Vec::new());
-    let (mut statuses, mut headers, mut bodies) = (Vec::new(), Vec::new(), Vec::new());
+    let mut keys = Vec::new();
+    let mut fingerprints = Vec::new();
+    let mut root_ids = Vec::new();
+    let mut statuses = Vec::new();
+    let mut headers = Vec::new();
+    let mut bodies = Vec::new();
     for (claim, root_id, reply) in done {
         keys.push(claim.key.0.as_str());
         fingerprints.push(&claim.fingerprint[..]);

@@ -80,7 +80,8 @@ fn add_problems(operation: &mut Operation, changes_state: bool, components: &mut
         let mut parameters = operation.parameters.iter().flatten();
         parameters.any(|parameter| matches!(parameter, RefOr::T(parameter) if parameter.parameter_in == place))
     };
-    let (has_path, has_query) = (has(ParameterIn::Path), has(ParameterIn::Query));
+    let has_path = has(ParameterIn::Path);
+    let has_query = has(ParameterIn::Query);
     let creates = operation.responses.responses.contains_key("201");
     for (status, name, description) in PROBLEMS {
         let applies = match status {

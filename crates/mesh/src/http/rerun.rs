@@ -47,7 +47,8 @@ impl Rerun {
         path: O::Path,
         body: O::Body,
     ) -> Result<Response, Problem> {
-        let (context, root_id) = (FlowContext::of(self.0.metadata()), self.0.occurrence());
+        let context = FlowContext::of(self.0.metadata());
+        let root_id = self.0.occurrence();
         let call =
             Call { path, body, context, root_id, claim: None, record: None, handler_time: HandlerTime::default() };
         let mut tx = Tx::begin_redo(&mesh.database, mesh.context(), &self.0).await?;

@@ -80,7 +80,8 @@ async fn accept<O: Operation>(
     }
     let admitted = route.admit(&mesh)?;
     let head = RequestHead(parts);
-    let (context, parts) = (route.operation.context(&head)?, head.parts());
+    let context = route.operation.context(&head)?;
+    let parts = head.parts();
     let wait = Wait::of::<O>(&parts.headers, &context);
     let key = Key::from_headers(&parts.headers)?;
     let body = body::parse::<O::Body>(&parts.headers, &bytes)?;
@@ -99,11 +100,13 @@ async fn accept<O: Operation>(
     let recorded = redacted.as_ref().map_or(&input, |redacted| &redacted.input);
     let record = (O::RECORDED && mesh.records_requests).then(|| Record::encode(parts, recorded));
     let record = record.transpose().map_err(Problem::internal)?;
-    let (root_id, handler_time) = (mesh.context().clock.draw_id(), HandlerTime::default());
+    let root_id = mesh.context().clock.draw_id();
+    let handler_time = HandlerTime::default();
     let call = Call { path, body: body.value, context, claim, record, root_id, handler_time };
     let owned = (Arc::clone(&route), mesh.clone());
     let settle = async move {
-        let ((route, mesh), _admitted) = (owned, admitted);
+        let (route, mesh) = owned;
+        let _admitted = admitted;
         let settled = async {
             if O::SHARES_TRANSACTIONS && !mesh.context().runs_alone.contains(O::NAME) {
                 Ok(shared::settle(&*route.operation, &route.gathering, &mesh, call).await)

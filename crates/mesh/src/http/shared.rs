@@ -48,7 +48,8 @@ pub(super) async fn settle<O: Operation>(
     mesh: &Mesh,
     call: Call<O>,
 ) -> Result<axum::response::Response, Problem> {
-    let (call, (ended, outcome)) = (Arc::new(call), oneshot::channel());
+    let call = Arc::new(call);
+    let (ended, outcome) = oneshot::channel();
     let member = Member { call: Arc::clone(&call), span: Span::current(), ended };
     if let Some((members, turn)) = gathering.join(member).await {
         let sample =

@@ -43,7 +43,8 @@ pub(crate) async fn run(mesh: Mesh, broker: Arc<Broker>, tables: Tables, has_poo
     let lifecycle = mesh.lifecycle().clone();
     let mut gauges = interval(GAUGES_EVERY);
     gauges.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let (mut partitions_due, mut tables_due) = (Instant::now(), Instant::now() + TABLES_EVERY);
+    let mut partitions_due = Instant::now();
+    let mut tables_due = Instant::now() + TABLES_EVERY;
     let mut backlog = None;
     let mut all_zero_at: Option<Instant> = None;
     loop {

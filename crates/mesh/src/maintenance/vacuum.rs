@@ -144,7 +144,8 @@ mod tests {
         let transaction = |xid: &str, seconds| {
             Some(Holder { pid: 7, application_name: String::new(), state: None, seconds, xid: xid.to_owned() })
         };
-        let (begun, mut seen) = (Instant::now(), None);
+        let begun = Instant::now();
+        let mut seen = None;
         let mut age = |holder, after| follow(&mut seen, holder, begun + Duration::from_secs(after)).as_secs();
         assert_eq!(age(transaction("1", None), 0), 0);
         assert_eq!(age(transaction("1", None), 90), 90);

@@ -106,7 +106,8 @@ impl AckConnection {
     /// Marks the connection as ending unless the durable consumer responds over it. Acknowledgements get no reply, and a node
     /// that is partitioned from its cluster accepts them all.
     pub(crate) fn probe(&self, durable: &str) -> impl Future<Output = ()> + use<> {
-        let (client, is_ending) = (self.client.clone(), Arc::clone(&self.is_ending));
+        let client = self.client.clone();
+        let is_ending = Arc::clone(&self.is_ending);
         let subject = self.api.route(format!("$JS.API.CONSUMER.INFO.{STREAM}.{durable}"));
         async move {
             let answer = client.request(subject, "".into()).await;

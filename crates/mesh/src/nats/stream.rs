@@ -226,7 +226,9 @@ impl Stream {
 
     /// The first sequence that was not stored before `time`.
     pub(crate) async fn find(&self, state: &StreamState, time: OffsetDateTime) -> Result<u64, StreamError> {
-        let (mut low, mut high, time) = (state.first_sequence, state.last_sequence + 1, Timestamp::from_offset(time));
+        let mut low = state.first_sequence;
+        let mut high = state.last_sequence + 1;
+        let time = Timestamp::from_offset(time);
         while low < high {
             let middle = low.midpoint(high);
             match self.next("evt.>", middle).await? {
@@ -276,11 +278,13 @@ impl Stream {
     }
 
     async fn ask<T: DeserializeOwned>(&self, verb: String, request: Value) -> Result<Option<T>, StreamError> {
-        let (events, connection) = (self.broker.events(), self.broker.connection());
+        let events = self.broker.events();
+        let connection = self.broker.connection();
         if !events.is_connected() {
             return Err(unavailable("not connected"));
         }
-        let (subject, refusals) = (connection.api.route(format!("$JS.API.{verb}")), events.refusals());
+        let subject = connection.api.route(format!("$JS.API.{verb}"));
+        let refusals = events.refusals();
         let answer = tokio::select! {
             answer = connection.client.request(subject.clone(), request.to_string().into()) => answer,
             refusal = events.refused(refusals, &subject) => return Err(StreamError::Refused(refusal)),
@@ -366,7 +370,8 @@ impl StreamState {
 impl ConsumerPosition {
     /// The server's floor is 0 until the first acknowledgement, also for a consumer that began in the middle of the stream.
     fn of(info: &ConsumerInfo) -> Self {
-        let (floor, delivered) = (info.ack_floor.stream_seq, info.delivered.stream_seq);
+        let floor = info.ack_floor.stream_seq;
+        let delivered = info.delivered.stream_seq;
         let is_floor_known = floor > 0 || info.num_ack_pending == 0 || info.config["deliver_policy"] == "all";
         let acknowledged = if info.num_ack_pending > 0 && is_floor_known { floor } else { delivered };
         Self {
@@ -426,7 +431,8 @@ mod tests {
             "created": TIME, "config": {}, "ack_floor": { "stream_seq": 0 }, "delivered": { "stream_seq": 0 },
             "num_ack_pending": 0, "num_pending": 0,
         });
-        let (alone, leaderless) = (json!({ "leader": "a" }), json!({ "replicas": [{ "name": "b" }] }));
+        let alone = json!({ "leader": "a" });
+        let leaderless = json!({ "replicas": [{ "name": "b" }] });
         let replicated = json!({ "leader": "a", "replicas": [{ "name": "b" }, { "name": "c" }] });
         for (of_stream, of_consumer, is_believed) in [
             (None, None, true),

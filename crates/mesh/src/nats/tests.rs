@@ -67,7 +67,8 @@ async fn a_process_that_starts_while_nats_is_down_is_ready_unless_it_is_refused_
     nats.kill9().await;
     let mut processes = Vec::new();
     for (options, refusal) in [(known, None), (anonymous, Some("authorization")), (distrustful, Some("certificate"))] {
-        let (broker, lifecycle) = (broker(options).await, Lifecycle::new());
+        let broker = broker(options).await;
+        let lifecycle = Lifecycle::new();
         lifecycle.readiness().holds(Check::Schema);
         lifecycle.readiness().holds(Check::Database);
         crate::maintenance::upkeep::check_broker(&broker, &lifecycle).await;
@@ -94,7 +95,8 @@ async fn a_process_that_starts_while_nats_is_down_is_ready_unless_it_is_refused_
 #[tokio::test]
 async fn tls_files_forbid_a_plaintext_connection() {
     let (open, closed) = tokio::join!(Nats::start(NatsOptions::new()), Nats::start(NatsOptions::new().mutual_tls()));
-    let (open, closed) = (open.unwrap(), closed.unwrap());
+    let open = open.unwrap();
+    let closed = closed.unwrap();
     let ca = Some(closed.tls_files().unwrap().authority.clone());
     let careful = options(&open, NatsTls { ca, client: None }).identity(false).unwrap();
     careful.connect(open.url()).await.unwrap_err();
@@ -143,7 +145,8 @@ async fn a_service_that_may_not_ask_about_the_stream_is_alive_and_refused_once()
 async fn credentials_and_certificates_work_with_crlf_and_are_read_at_each_connect() {
     let operator = Operator::generate();
     let nats = Nats::start(operator.of(NatsOptions::new().mutual_tls()).unwrap()).await.unwrap();
-    let (files, directory) = (nats.tls_files().unwrap(), sagamesh_testkit::scratch::dir("crlf").unwrap());
+    let files = nats.tls_files().unwrap();
+    let directory = sagamesh_testkit::scratch::dir("crlf").unwrap();
     let saved = |name: &str, text: &str| {
         let path = directory.path().join(name);
         std::fs::write(&path, text.replace('\n', "\r\n")).unwrap();
@@ -154,7 +157,8 @@ async fn credentials_and_certificates_work_with_crlf_and_are_read_at_each_connec
     let tls = NatsTls { ca: Some(copy("ca", &files.authority)), client };
     let credentials = Some(saved("creds", &operator.admit("orders").unwrap().0));
     let identity = BrokerOptions { credentials, ..options(&nats, tls) };
-    let (first, second) = (identity.identity(false).unwrap(), identity.identity(false).unwrap());
+    let first = identity.identity(false).unwrap();
+    let second = identity.identity(false).unwrap();
     first.connect(nats.url()).await.unwrap();
 
     // The files are read when they are needed, and the server is verified by them.
@@ -176,7 +180,8 @@ fn the_expiry_of_each_certificate_is_a_gauge_even_while_one_server_is_down() {
     let options = BrokerOptions { url: format!("{},{}", stopped.url(), nats.url()), credentials: None, tls };
     let text = crate::base::metrics::Exposition::of(|| {
         runtime.block_on(async {
-            let (broker, lifecycle) = (broker(options).await, crate::base::lifecycle::Lifecycle::new());
+            let broker = broker(options).await;
+            let lifecycle = crate::base::lifecycle::Lifecycle::new();
             let alive = || async { if broker.is_alive().await { Ok(()) } else { Err("no answer") } };
             wait::until("an answer", PATIENCE, alive).await.unwrap();
             without_timeouts(crate::maintenance::upkeep::check_broker(&broker, &lifecycle)).await;
@@ -221,7 +226,8 @@ async fn replacing_the_client_counts_as_a_disconnect() {
     let nats = Nats::start(NatsOptions::new()).await.unwrap();
     let orders = broker(options(&nats, NatsTls::default())).await;
     orders.events().connected().await;
-    let (seen, _kept_open) = (orders.events().disconnects(), orders.connection());
+    let seen = orders.events().disconnects();
+    let _kept_open = orders.connection();
     orders.replace(0).await.unwrap();
     assert!(orders.events().disconnects() > seen);
 }

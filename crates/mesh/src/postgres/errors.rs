@@ -134,7 +134,8 @@ mod tests {
     #[tokio::test]
     async fn an_io_error_is_an_outage_only_when_the_server_goes_down_with_it() {
         let io_error = |severity| reported(severity, "C58030\0Mcould not fdatasync file\0");
-        let (panic, error) = (io_error("PANIC").await, io_error("ERROR").await);
+        let panic = io_error("PANIC").await;
+        let error = io_error("ERROR").await;
         assert!(has_code(&panic, "58030") && is_outage(&panic), "{panic:?}");
         assert!(has_code(&error, "58030") && !is_outage(&error), "{error:?}");
     }

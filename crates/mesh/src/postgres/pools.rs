@@ -89,8 +89,8 @@ impl Pools {
     ) -> anyhow::Result<Self> {
         let examiner = Examiner { context: Arc::clone(context), follows_history, backends: Mutex::default() };
         let examiner = Arc::new(examiner);
-        let (url, [work_name, relay_name]) =
-            (&config.database_url, ["work", "relay"].map(|it| format!("{} {it}", context.name)));
+        let url = &config.database_url;
+        let [work_name, relay_name] = ["work", "relay"].map(|it| format!("{} {it}", context.name));
         super::sandboxed::check_address(&url.plain_options(&work_name))?;
         let reach = || async {
             let wanted = url.connect_options(&work_name).options(KEEPALIVES);
@@ -131,7 +131,8 @@ impl Pools {
     /// Creates the outage handler. A relay pool with its own URL is not redirected, because the availability of one URL says
     /// nothing about the other.
     pub(crate) fn outages(&self, config: &Config, context: &Arc<ServiceContext>) -> Outages {
-        let (work, relay) = (self.work.clone(), self.relay.clone());
+        let work = self.work.clone();
+        let relay = self.relay.clone();
         let url = config.database_url.clone();
         match config.relay_database_url.clone() {
             None => Outages::of(url, [work, relay], None, context),
@@ -208,8 +209,9 @@ async fn warn_of_dropped_settings(connection: &mut PgConnection) -> sqlx::Result
 }
 
 fn pool(options: PgConnectOptions, most: u32, max_wait: Duration, examiner: &Arc<Examiner>) -> PgPool {
-    let (examiner, rested, returned) =
-        (Arc::clone(examiner), Arc::clone(&examiner.context), Arc::clone(&examiner.context));
+    let rested = Arc::clone(&examiner.context);
+    let returned = Arc::clone(&examiner.context);
+    let examiner = Arc::clone(examiner);
     PgPoolOptions::new()
         .max_connections(most)
         .acquire_timeout(max_wait)

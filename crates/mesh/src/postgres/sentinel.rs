@@ -225,7 +225,8 @@ impl Sentinel {
     }
 
     async fn listen(&self, mut connection: PgConnection, is_pooled: bool) -> Loss {
-        let (links, born) = (&self.examiner.context.links, Instant::now());
+        let links = &self.examiner.context.links;
+        let born = Instant::now();
         loop {
             self.answered(true);
             sleep(SENTINEL_EVERY).await;

@@ -128,7 +128,8 @@ mod tests {
 
     #[test]
     fn events_after_the_checkpoint_that_left_the_stream_are_a_gap() {
-        let (checkpoint, now) = (Checkpoint::of(&stream_of(1, 10), &Registry::default()), at(99));
+        let checkpoint = Checkpoint::of(&stream_of(1, 10), &Registry::default());
+        let now = at(99);
         let gap = |state| checkpoint.gap_until(&state, true, now);
         assert_eq!([stream_of(1, 20), stream_of(11, 20), stream_of(11, 10)].map(gap), [None; 3]);
         assert_eq!([stream_of(12, 20), stream_of(21, 20)].map(gap), [Some(at(12)), Some(now)]);

@@ -159,7 +159,8 @@ pub(super) async fn deliver_in_order(redoer: &Redoer<'_>, deliveries: Vec<Missed
 
 /// Spreads deliveries over `count` lanes. Those of one key stay in one lane, in their order.
 fn lanes(deliveries: Vec<Missed>, count: usize) -> Vec<Vec<Missed>> {
-    let (mut lanes, mut lane_of) = (vec![Vec::new(); count.max(1)], HashMap::new());
+    let mut lanes = vec![Vec::new(); count.max(1)];
+    let mut lane_of = HashMap::new();
     for missed in deliveries {
         let unused = lane_of.len() % lanes.len();
         lanes[*lane_of.entry(missed.key.clone()).or_insert(unused)].push(missed);

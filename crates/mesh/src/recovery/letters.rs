@@ -40,7 +40,8 @@ pub(super) async fn related(
     keys: &[&str],
     flows: &[Uuid],
 ) -> sqlx::Result<Vec<Missed>> {
-    let (steps, auto_retried) = (subscribers.steps(), AUTO_RETRIED.map(str::to_owned));
+    let steps = subscribers.steps();
+    let auto_retried = AUTO_RETRIED.map(str::to_owned);
     let select = sqlx::query!(
         r#"
         select id, event_id, subject, headers, payload, stream_sequence, parked_at, subscriber,
@@ -57,7 +58,8 @@ pub(super) async fn related(
         flows,
         &auto_retried,
     );
-    let (mut rows, mut related) = (select.fetch(pool), Vec::new());
+    let mut rows = select.fetch(pool);
+    let mut related = Vec::new();
     while let Some(row) = rows.try_next().await? {
         let standing = if row.is_parked {
             Standing::Parked { letter: row.id, holds_key: row.holds_key, is_paused: row.is_paused }

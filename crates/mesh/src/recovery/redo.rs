@@ -95,7 +95,8 @@ impl Work for Redoer<'_> {
             None => table::read(self.database.pool(), saga, &key).await?.unwrap_or_else(|| rehearsal::blank(key)),
         };
         let Some(found) = self.acts.rehearse(saga, found, missed.sequence).await? else { return Ok(None) };
-        let (events, timeout) = (self.events(sequences).await?, subscriber.policy().timeout);
+        let events = self.events(sequences).await?;
+        let timeout = subscriber.policy().timeout;
         let incoming = self.as_seed_of(&events, missed.subscriber, incoming);
         let rehearsal = Rehearsal { subscriber, incoming, saga, found, events };
         let running = self.context().links.bound(rehearsal.run(self.database.clone(), Arc::clone(self.context())));
@@ -114,7 +115,9 @@ impl Work for Redoer<'_> {
     async fn hold(&self, step: &Step, now: &str) -> Result<(), RecoveryError> {
         let events = self.events(&step.sequences).await?;
         let cause = self.restored_cause(step, &events).await?;
-        let (database, context, fence) = (self.database.clone(), Arc::clone(self.context()), Arc::clone(&self.fence));
+        let database = self.database.clone();
+        let context = Arc::clone(self.context());
+        let fence = Arc::clone(&self.fence);
         let holding = hold::hold(database, context, fence, events, cause, now.to_owned());
         let held = tokio::spawn(self.context().links.bound(holding)).await;
         held.map_err(|error| RecoveryError::Outage(error.to_string()))?
@@ -206,8 +209,9 @@ impl Redoer<'_> {
 
     /// Handles a delivery that has to publish `events`, or nothing if there are none.
     async fn handle(&self, Cause { subscriber, incoming, letter }: Cause, events: Vec<StoredEvent>) -> Ended {
-        let (inbox, fence, timeout) =
-            (self.delivery.inbox.clone(), Arc::clone(&self.fence), subscriber.policy().timeout);
+        let inbox = self.delivery.inbox.clone();
+        let fence = Arc::clone(&self.fence);
+        let timeout = subscriber.policy().timeout;
         let incoming = self.as_seed_of(&events, subscriber.name(), incoming);
         let execution = Execution { name: subscriber.name(), incoming, attempt: 2, letter: letter.map(Letter::alone) };
         let database = self.database.clone();
@@ -248,11 +252,14 @@ impl Redoer<'_> {
         }
         // The newest version of the first event.
         let root = events.iter().rfind(|event| event.occurrence() == first.occurrence()).unwrap_or(first).clone();
-        let (database, context) = (self.database.clone(), Arc::clone(self.context()));
-        let (replay, fence) = (self.replay.clone(), Arc::clone(&self.fence));
+        let database = self.database.clone();
+        let context = Arc::clone(self.context());
+        let replay = self.replay.clone();
+        let fence = Arc::clone(&self.fence);
         let only_publishes = self.only_publishing.contains(&root.emitter());
         let is_request = !root.is_scheduled() && root.metadata().event_type.name != ROUTE_PROBED;
-        let (inbox, program) = (self.delivery.inbox.clone(), self.program.clone());
+        let inbox = self.delivery.inbox.clone();
+        let program = self.program.clone();
         let transaction = async move {
             if let Some(program) = program.filter(|_| is_request && !only_publishes) {
                 if inbox.redo_request(&program, &root, &events, REDO_WITHIN).await? == Redo::Unknown {

@@ -49,7 +49,8 @@ pub(super) fn published(event: &StoredEvent) -> Published {
 /// A row in the outbox may have got the same id or version since the rollback, before that was noticed. It has not been published,
 /// so it is dropped or renumbered.
 pub(super) async fn record(connection: &mut PgConnection, fence: &Fence, event: &StoredEvent) -> sqlx::Result<()> {
-    let (raw, metadata) = (event.raw(), event.metadata());
+    let raw = event.raw();
+    let metadata = event.metadata();
     flows::remember(connection, &[metadata]).await?;
     let stored: Vec<_> =
         raw.headers.iter().filter(|(name, _)| name != headers::CE_TIME && name != headers::CE_SEQUENCE).collect();

@@ -48,8 +48,9 @@ impl Recovery {
         );
         let sent = select.fetch_all(&self.pool).await?;
         for event in sent.into_iter().filter_map(Sent::into_event) {
-            let (database, context, fence) =
-                (redoer.database.clone(), Arc::clone(&self.context), Arc::clone(&redoer.fence));
+            let database = redoer.database.clone();
+            let context = Arc::clone(&self.context);
+            let fence = Arc::clone(&redoer.fence);
             let holding = hold::with_detail(database, context, fence, vec![event], Subject::Events, DETAIL.to_owned());
             let held = tokio::spawn(self.context.links.bound(holding)).await;
             held.map_err(|error| RecoveryError::Outage(error.to_string()))??;

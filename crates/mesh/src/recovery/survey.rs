@@ -157,7 +157,8 @@ impl Surveyor<'_> {
 
     async fn unknown(&self, from: u64, until: u64) -> Result<Unknown, RecoveryError> {
         let scans: Vec<_> = parts(from, until).map(|part| self.unknown_in_part(part)).collect();
-        let (mut all, mut seen) = (Unknown::default(), HashSet::new());
+        let mut all = Unknown::default();
+        let mut seen = HashSet::new();
         for part in try_join_all(scans).await? {
             all.lost.extend(part.lost.into_iter().filter(|event| seen.insert(event.id)));
             all.flows.extend(part.flows);
@@ -167,7 +168,8 @@ impl Surveyor<'_> {
     }
 
     async fn unknown_in_part(&self, mut unread: Range<u64>) -> Result<Unknown, RecoveryError> {
-        let (filter, mut unknown) = (format!("evt.{}.>", self.service), Unknown::default());
+        let filter = format!("evt.{}.>", self.service);
+        let mut unknown = Unknown::default();
         loop {
             let page = self.stream.page(&filter, &mut unread, PAGE).await?;
             if page.is_empty() {

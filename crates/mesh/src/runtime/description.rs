@@ -30,7 +30,8 @@ pub(crate) fn describe<Context>(
     declared: &Declarations,
 ) -> ServiceDescription {
     let mut service = ServiceDescription::default();
-    (service.service, service.build) = (name.to_owned(), build.to_owned());
+    service.service = name.to_owned();
+    service.build = build.to_owned();
     service.flows.clone_from(&declared.flows);
     service.mistakes.clone_from(&declared.mistakes);
     for (name, publishes) in &declared.actions {
@@ -41,12 +42,15 @@ pub(crate) fn describe<Context>(
         }
     }
     for subscriber in registry.iter() {
-        let (event_type, publishes) = (subscriber.event_type(), subscriber.publishes());
+        let event_type = subscriber.event_type();
+        let publishes = subscriber.publishes();
         let mut described = SubscriberDescription::default();
-        (described.name, described.consumes) = (subscriber.name().to_owned(), event_type.to_string());
+        described.name = subscriber.name().to_owned();
+        described.consumes = event_type.to_string();
         described.lifts =
             subscriber.reads().iter().map(|read| read.major).filter(|major| *major != event_type.major).collect();
-        (described.publishes, described.at_most_per_key) = (publishes.names(), publishes.limit_per_key());
+        described.publishes = publishes.names();
+        described.at_most_per_key = publishes.limit_per_key();
         described.reads = subscriber.body_schema();
         service.subscribers.push(described);
     }

@@ -13,7 +13,8 @@ const RUNS_MAX: usize = 10_000;
 
 /// The names of the fields of `T` at any depth; `None` if it may have others, as a map or a `Value` does.
 pub(super) fn of<T: DeserializeOwned>() -> Option<BTreeSet<&'static str>> {
-    let (mut names, mut pending) = (BTreeSet::new(), vec![Vec::new()]);
+    let mut names = BTreeSet::new();
+    let mut pending = vec![Vec::new()];
     for _ in 0..RUNS_MAX {
         let Some(path) = pending.pop() else { return Some(names) };
         let mut found = None;

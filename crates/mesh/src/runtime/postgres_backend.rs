@@ -246,7 +246,8 @@ fn relays(role: Role, config: &Config) -> bool {
 /// Starts the reconciler and the janitor, which one replica runs for all, the shared poll, and the watchers for blocked vacuum
 /// and for transactions stranded by a clock step.
 fn spawn_maintenance(config: &Config, mesh: &Mesh, sessions: &Sessions, broker: &Arc<Broker>) {
-    let (lifecycle, retention) = (mesh.lifecycle(), config.retention);
+    let lifecycle = mesh.lifecycle();
+    let retention = config.retention;
     let parts = || (mesh.pool().clone(), Arc::clone(mesh.context()), Arc::clone(broker), lifecycle.soft().clone());
     let (_, context, connection, soft) = parts();
     let settings = reconcile::Settings { every: retention.reconcile_every, kept: retention.outbox_sent };

@@ -430,7 +430,8 @@ impl Service {
     /// deliveries and `dead_<name>` stores dead letters. All are declared in `nats/`.
     #[must_use]
     pub fn without_database(name: &'static str, build: &'static str) -> KvService {
-        let (registry, clock) = (Registry::default(), Arc::new(System));
+        let registry = Registry::default();
+        let clock = Arc::new(System);
         KvService { name, build, registry, buckets: Vec::new(), clock }
     }
 }

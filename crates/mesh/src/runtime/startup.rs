@@ -214,7 +214,8 @@ pub(crate) async fn start<B: Backend>(
     config: &B::Config,
     process: &Process,
 ) -> anyhow::Result<(SocketAddr, Option<Mesh>)> {
-    let (Process { role, context, lifecycle }, shared) = (process, B::process_config(config));
+    let Process { role, context, lifecycle } = process;
+    let shared = B::process_config(config);
     let exposition = metrics::install()?;
     let listener = TcpListener::bind(shared.listen).await.with_context(|| format!("listen on {}", shared.listen))?;
     let address = listener.local_addr().context("the address that was bound")?;
@@ -238,7 +239,8 @@ pub(super) async fn connect<B: Backend>(
     config: &B::Config,
     process: &Process,
 ) -> anyhow::Result<(B::Connections, Arc<Broker>)> {
-    let (Process { role, context, .. }, shared) = (process, B::process_config(config));
+    let Process { role, context, .. } = process;
+    let shared = B::process_config(config);
     check_definition(service)?;
     metrics::build_info(context.name, context.build, context.instance.to_string());
     service.registry().declare_metrics();
@@ -309,7 +311,8 @@ pub(super) fn spawn<S: DeadLetterStore>(
     };
     lifecycle.spawn_essential("control", control::run(Arc::new(handler), Arc::clone(broker)));
     if !consumed.is_empty() {
-        let (readiness, concurrency) = (lifecycle.readiness().clone(), config.concurrency as usize);
+        let readiness = lifecycle.readiness().clone();
+        let concurrency = config.concurrency as usize;
         let consumer = Consumer::new(context.name, Arc::clone(broker), consumed, delivery, readiness, concurrency);
         lifecycle.spawn_essential("consumer", once_admitted(admitted, soft.clone(), consumer.run(soft.clone())));
     }

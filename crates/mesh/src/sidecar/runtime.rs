@@ -25,7 +25,8 @@ impl Service {
             let secret = operation.secret.clone();
             self.secrets.insert(operation.name, Arc::new(move |_: &Value| secret.clone()));
         }
-        let (operations, recorded_publishers) = (library.operations, library.recorded_publishers);
+        let operations = library.operations;
+        let recorded_publishers = library.recorded_publishers;
         self.remote_operations = Some(RemoteOperations { program, operations, recorded_publishers });
         self
     }

@@ -34,7 +34,9 @@ impl TestBed {
     /// When two messages have the same key.
     pub async fn deliver_message_batch(&self, messages: Vec<RawMessage>) -> anyhow::Result<Vec<Verdicts>> {
         let mut verdicts = vec![Verdicts::new(); messages.len()];
-        let (mut keys, mut deliveries, mut units) = (HashSet::new(), Vec::new(), Vec::new());
+        let mut keys = HashSet::new();
+        let mut deliveries = Vec::new();
+        let mut units = Vec::new();
         for (index, raw) in messages.into_iter().enumerate() {
             let incoming = Arc::new(Incoming::new(raw, 1, self.stored_at, false));
             let key = incoming.key();
@@ -47,7 +49,8 @@ impl TestBed {
             for subscriber in subscribed {
                 let is_shared = self.delivery.may_share(&subscriber, &incoming, Next::on_arrival(&incoming));
                 if is_shared {
-                    let (subscriber, incoming) = (Arc::clone(&subscriber), Arc::clone(&incoming));
+                    let subscriber = Arc::clone(&subscriber);
+                    let incoming = Arc::clone(&incoming);
                     units.push(Unit { subscriber, incoming, span: Span::current() });
                 }
                 deliveries.push((index, subscriber, Arc::clone(&incoming), is_shared));

@@ -118,7 +118,8 @@ impl<S: Saga> SagaTest<S> {
         );
         let steps = Self::new().steps;
         for mut number in 0..(1..=events.len()).product::<usize>() {
-            let (mut left, mut order) = (events.to_vec(), Vec::new());
+            let mut left = events.to_vec();
+            let mut order = Vec::new();
             for choices in (1..=events.len()).rev() {
                 order.push(left.remove(number % choices));
                 number /= choices;
@@ -148,7 +149,8 @@ impl<S: Saga> SagaTest<S> {
     /// # Errors
     /// As [`SagaTest::deliver`].
     pub fn advance(&mut self, by: Duration) -> anyhow::Result<()> {
-        let (until, mut undelayed) = (self.time_of(Due::After(by)), 0);
+        let until = self.time_of(Due::After(by));
+        let mut undelayed = 0;
         while let Some((due, event)) = self.scheduled.front().filter(|(due, _)| *due <= until).cloned() {
             undelayed = if due > self.now { 0 } else { undelayed + 1 };
             ensure!(undelayed < u16::MAX, "the saga loops on {}", event.event_type);

@@ -33,7 +33,8 @@ impl Clock for Trap {
 /// Runs without a relay or consumer, whose failures would be noticed anyway because events stop.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_background_task_that_panics_stops_the_process() {
-    let (world, trap) = (World::start().await, Arc::new(Trap::default()));
+    let world = World::start().await;
+    let trap = Arc::new(Trap::default());
     let mut config = world.config();
     config.relay = RelayMode::Off;
     let running = Running::start(service().clock(trap.clone()), config).await.unwrap();

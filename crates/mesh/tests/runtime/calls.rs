@@ -14,7 +14,8 @@ async fn results(bed: &TestBed) -> Vec<u32> {
 
 #[tokio::test]
 async fn attempts_share_one_key_and_a_stored_result_is_reused() {
-    let (database, ask) = (database().await, Ask::new());
+    let database = database().await;
+    let ask = Ask::new();
     let raw = message(&opened(1, TROUBLED), Uuid::from_u128(7)).unwrap();
     // Each delivery uses a new process, and is flagged as a redelivery even if no call was made.
     let bed = || TestBed::new(service().subscribe_call(ask.clone()), database.pool().clone());
@@ -30,7 +31,8 @@ async fn attempts_share_one_key_and_a_stored_result_is_reused() {
 
 #[tokio::test]
 async fn no_call_is_made_behind_a_dead_letter() {
-    let (database, ask) = (database().await, Ask::new());
+    let database = database().await;
+    let ask = Ask::new();
     let bed = TestBed::new(service().subscribe_call(ask.clone()), database.pool().clone());
     assert!(matches!(bed.deliver(&opened(1, REJECTED)).await.unwrap()[..], [(_, Verdict::Dead(_))]));
     assert!(matches!(bed.deliver(&opened(1, 0)).await.unwrap()[..], [(_, Verdict::Parked(_))]));
@@ -55,7 +57,8 @@ async fn the_janitor_removes_old_calls_but_not_one_that_a_redrive_may_repeat() {
 
 #[tokio::test]
 async fn a_late_result_is_ignored_once_the_next_attempt_has_begun() {
-    let (database, ask) = (database().await, Ask::new());
+    let database = database().await;
+    let ask = Ask::new();
     let raw = message(&opened(1, HELD), Uuid::from_u128(7)).unwrap();
     let beds = [(); 2].map(|()| TestBed::new(service().subscribe_call(ask.clone()), database.pool().clone()));
     let first = async {
@@ -78,7 +81,8 @@ async fn a_late_result_is_ignored_once_the_next_attempt_has_begun() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn slow_calls_are_limited_and_hold_no_transaction_or_worker() {
-    let (world, ask) = (World::start().await, Ask::new());
+    let world = World::start().await;
+    let ask = Ask::new();
     let running = world.run(service().subscribe_call(ask.clone()).subscribe(AnswerOpened::always())).await;
     running.publish(&(1..=40).map(|key| opened(key, HELD)).collect::<Vec<_>>()).await.unwrap();
     // There are more slow calls than workers, yet the other subscriber makes progress.
@@ -103,7 +107,8 @@ async fn slow_calls_are_limited_and_hold_no_transaction_or_worker() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_shared_transaction_that_is_rerun_repeats_no_call() {
-    let (world, ask) = (World::start().await, Ask::new());
+    let world = World::start().await;
+    let ask = Ask::new();
     let fails = |received: &Received<Opened>| received.event.id.as_u128().is_multiple_of(10) && received.attempt == 1;
     let neighbour = AnswerOpened::script(move |received| if fails(received) { Act::Fail("once") } else { Act::Answer });
     let running = world.run(service().subscribe(neighbour).subscribe_call(ask.clone())).await;
@@ -115,7 +120,8 @@ async fn a_shared_transaction_that_is_rerun_repeats_no_call() {
 
 #[tokio::test]
 async fn a_replay_without_a_captured_result_makes_no_call() {
-    let (database, ask) = (database().await, Ask::new());
+    let database = database().await;
+    let ask = Ask::new();
     let id = Uuid::from_u128(1);
     let line = serde_json::json!({
         "specversion": "1.0", "id": id, "source": "urn:mesh:probe", "type": "probe.opened.v1", "subject": id,

@@ -34,7 +34,8 @@ pub(crate) async fn capture(world: &World, id: Uuid, expired: usize) -> Flow {
     let events: Vec<_> = events.skip(expired).collect();
     let reply = ask(world, "capture", json!(CaptureRequest { flows: vec![events.clone()] })).await;
     let CaptureReply { subscribers, mut flows, .. } = serde_json::from_slice(&reply).unwrap();
-    let (part, flow) = (flows.remove(0), Flow { id, events, ..Flow::default() });
+    let part = flows.remove(0);
+    let flow = Flow { id, events, ..Flow::default() };
     assert_eq!(part.state_error, None);
     let turns = capture::turns(&flow, SERVICE, &subscribers, &part);
     let state = capture::silent::placed_state(&flow, SERVICE, &subscribers, &part);
@@ -74,7 +75,8 @@ impl Operation for Book {
         if body["pin"].is_string() {
             return Err(Problem::bad_request("a pin is a number"));
         }
-        let (id, insert) = (tx.derive_id("stay"), sqlx::query("insert into stay values ($1, $2, $3)"));
+        let id = tx.derive_id("stay");
+        let insert = sqlx::query("insert into stay values ($1, $2, $3)");
         insert.bind(id).bind(room).bind(body["guest"].as_str()).execute(&mut *tx).await?;
         tx.publish(&Opened { id, n: 0 })?;
         Ok(Reply::ok(&id))

@@ -89,7 +89,8 @@ async fn row_level_security_shows_each_handler_only_the_rows_of_its_tenant() {
 #[tokio::test]
 async fn an_event_without_a_required_value_is_dead_lettered_with_its_name() {
     let database = database().await;
-    let (bed, opened) = (TestBed::new(noting(), database.pool().clone()), Opened { id: Uuid::from_u128(1), n: 1 });
+    let bed = TestBed::new(noting(), database.pool().clone());
+    let opened = Opened { id: Uuid::from_u128(1), n: 1 };
     assert_eq!(bed.deliver_with_context(&opened, &of_tenant(7)).await.unwrap(), [("note", Verdict::Handled)]);
     assert_eq!(bed.deliver(&opened).await.unwrap(), [("note", Verdict::Dead(DeadReason::Rejected))]);
     let named = "select count(*) from mesh.dead_letter d where d::text like '%the context has no value `tenant`%'";
@@ -98,7 +99,8 @@ async fn an_event_without_a_required_value_is_dead_lettered_with_its_name() {
 
 #[tokio::test]
 async fn a_replay_gives_the_request_and_its_handlers_their_context() {
-    let (database, root) = (database().await, Uuid::from_u128(7));
+    let database = database().await;
+    let root = Uuid::from_u128(7);
     let id = envelope::ids::derive_named(root, "probe/open", "thing");
     let line = |event_id: Uuid, name: &str, emitter: &str, cause: Option<Uuid>| {
         json!({

@@ -83,7 +83,8 @@ async fn reconcile_and_cleanup_work_under_a_logical_publication() {
 
 #[tokio::test]
 async fn a_relay_url_of_another_database_is_refused_at_startup() {
-    let (world, other) = (World::start().await, database().await);
+    let world = World::start().await;
+    let other = database().await;
     // Both are copies of one template.
     execute(other.pool(), "update mesh.service set database_id = gen_random_uuid()").await;
     let mut config = world.config();

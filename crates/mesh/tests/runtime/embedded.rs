@@ -39,7 +39,8 @@ async fn subscribers_run_until_the_shutdown_which_leaves_the_pool_open() {
     let service = service().subscribe(AnswerOpened::always());
     service.apply_migrations(world.pool()).await.unwrap();
     let mesh = service.start(world.config(), world.pool()).await.unwrap();
-    let (events, stopping) = (mesh.publisher("api"), mesh.stopping());
+    let events = mesh.publisher("api");
+    let stopping = mesh.stopping();
     // The runtime's routes can be merged into a router that has its own fallback.
     let _router = axum::Router::new().fallback(async || "mine").merge(mesh.routes());
     // Another framework sends the same answers.
@@ -61,7 +62,8 @@ async fn subscribers_run_until_the_shutdown_which_leaves_the_pool_open() {
 
 #[tokio::test]
 async fn a_pool_that_leads_to_another_database_is_refused() {
-    let (world, other) = (World::start().await, database().await);
+    let world = World::start().await;
+    let other = database().await;
     // Both are copies of one template.
     sqlx::query("update mesh.service set database_id = gen_random_uuid()").execute(other.pool()).await.unwrap();
     let error = service().start(world.config(), other.pool()).await.unwrap_err();
@@ -71,7 +73,8 @@ async fn a_pool_that_leads_to_another_database_is_refused() {
 #[tokio::test]
 async fn a_runtime_that_ends_without_a_shutdown_leaves_no_connection() {
     let world = World::start().await;
-    let (config, url) = (world.config(), world.database_url.clone());
+    let config = world.config();
+    let url = world.database_url.clone();
     let application = async move {
         let pool = sqlx::PgPool::connect(&url).await.unwrap();
         let mesh = service().subscribe(AnswerOpened::always()).start(config, &pool).await.unwrap();
@@ -99,7 +102,8 @@ async fn mistakes_in_an_application_are_named_and_its_events_still_published() {
     let log = Log::capture();
     let world = World::start().await;
     let mesh = service().publisher("api", publishes![Declared]).start(world.config(), world.pool()).await.unwrap();
-    let (events, event) = (mesh.publisher("typo"), Declared { id: Uuid::max() });
+    let events = mesh.publisher("typo");
+    let event = Declared { id: Uuid::max() };
 
     let by_sql = format!("select mesh.publish('{SERVICE}.unlisted.v1', '{}', '{{}}')", event.id);
     let mut snapshots = Vec::new();

@@ -40,7 +40,8 @@ async fn a_cloudevents_sdk_event_has_one_effect_across_content_modes() {
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let messages: Vec<(Vec<(String, String)>, String)> = serde_json::from_slice(&output.stdout).unwrap();
 
-    let (world, subscriber) = (World::start().await, AnswerOpened::always());
+    let world = World::start().await;
+    let subscriber = AnswerOpened::always();
     for (n, (headers, body)) in messages.into_iter().enumerate() {
         let subject = format!("evt.probe.opened.v1.{}", bucket(&key));
         world.publish(&RawMessage { subject, headers, body: body.into() }, &n.to_string()).await;
@@ -61,7 +62,8 @@ async fn a_cloudevents_sdk_event_has_one_effect_across_content_modes() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn one_uuid_from_two_sources_is_two_events_with_two_reactions() {
-    let (world, subscriber) = (World::start().await, AnswerOpened::always());
+    let world = World::start().await;
+    let subscriber = AnswerOpened::always();
     for (copy, source) in ["/eu", "/us", "/eu", "/us"].into_iter().enumerate() {
         world.publish(&from_source(source, 7, 1), &copy.to_string()).await;
     }
@@ -92,7 +94,8 @@ async fn an_event_recorded_under_an_unscoped_uuid_stays_deduplicated() {
     world.publish(&from_source("/us", 1, 10), "of another producer").await;
 
     // With one worker, the backlog is offered a shared transaction.
-    let (subscriber, mut config) = (AnswerOpened::always(), world.config());
+    let subscriber = AnswerOpened::always();
+    let mut config = world.config();
     config.process.concurrency = 1;
     let running = Running::start(service().subscribe(subscriber.clone()), config).await.unwrap();
     let handled = || subscriber.entries().iter().map(|entry| entry.n).collect::<Vec<_>>();

@@ -70,7 +70,8 @@ async fn until_calls(charge: &Charge, calls: usize) {
 async fn parked_calls_run_at_their_concurrency_and_give_up_while_others_hang() {
     const PARKED: &str = "select count(*) from mesh.dead_letter where state = 'parked'";
     let world = World::start().await;
-    let (backoff, limit) = (Duration::from_mins(30), Some(Duration::from_hours(1)));
+    let backoff = Duration::from_mins(30);
+    let limit = Some(Duration::from_hours(1));
     let charge = Charge { backoff, limit, hangs: true, ..Charge::default() };
     let running = world.run(service().subscribe_call(charge.clone())).await;
     running.publish(&Vec::from_iter((1..=8).map(|key| opened(key, 0)))).await.unwrap();
@@ -89,7 +90,8 @@ async fn parked_calls_run_at_their_concurrency_and_give_up_while_others_hang() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_retry_that_waits_for_a_permit_gives_up_at_its_time_limit() {
     let world = World::start().await;
-    let (backoff, limit) = (Duration::from_secs(2), Some(Duration::from_secs(3)));
+    let backoff = Duration::from_secs(2);
+    let limit = Some(Duration::from_secs(3));
     let charge = Charge { backoff, limit, hangs: true, ..Charge::default() };
     let running = world.run(service().subscribe_call(charge.clone())).await;
     // The calls that hang are waiting for their permits long before the first call is due again.

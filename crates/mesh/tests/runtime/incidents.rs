@@ -106,7 +106,8 @@ impl Operation for Webhook {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_webhook_that_published_nothing_runs_again() {
-    let (world, id) = (World::start().await, Uuid::from_u128(1));
+    let world = World::start().await;
+    let id = Uuid::from_u128(1);
     let with = |webhook: Webhook| service().post("/paid", webhook);
     let running = world.run(with(Webhook::Ignores)).await;
     let notice = reqwest::Client::new().post(format!("http://{}/paid", running.address())).json(&opened(1, 0));

@@ -57,8 +57,8 @@ async fn a_state_and_its_deadlines_are_found_under_a_uuid_in_either_case() {
         Ok(json!({ "state": seen.unwrap_or_default() + 1, "ended": seen == Some(2), "effects": effects }))
     };
     let database = database().await;
-    let (pool, kind) =
-        (database.pool(), Kind::LibraryStep { saga: "tally", version: 1, key: None, has_transaction: false });
+    let pool = database.pool();
+    let kind = Kind::LibraryStep { saga: "tally", version: 1, key: None, has_transaction: false };
     let bed = TestBed::new(on_library::<Opened, _>(kind, step), pool.clone());
     let scheduled = "select count(*) from mesh.scheduled";
     bed.deliver(&Opened { id, n: 1 }).await.unwrap();

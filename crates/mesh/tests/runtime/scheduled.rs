@@ -48,7 +48,8 @@ async fn an_event_is_either_cancelled_or_published() {
     schedule(&world, &mesh, (1..=3).map(|key| answered(key, HOUR))).await;
     mesh.shutdown().await.unwrap();
     execute(world.pool(), MAKE_DUE).await;
-    let ((first, committed), (second, rolled_back)) = (cancel(1).await, cancel(2).await);
+    let (first, committed) = cancel(1).await;
+    let (second, rolled_back) = cancel(2).await;
     assert_eq!((first, second), (1, 1));
     // All three are due, and two cancellations are still open.
     let _mesh = start(&world).await;
@@ -83,7 +84,8 @@ async fn a_locked_or_failing_key_blocks_no_other_key() {
 
 #[tokio::test]
 async fn a_replay_publishes_scheduled_events_at_once_and_reports_missing_ones() {
-    let (id, cause) = (Uuid::from_u128(1), Uuid::from_u128(7));
+    let id = Uuid::from_u128(1);
+    let cause = Uuid::from_u128(7);
     let line = |event_id: Uuid, name: &str, n: u32, more: serde_json::Value| {
         let mut line = json!({
             "specversion": "1.0", "id": event_id, "source": "urn:mesh:probe", "type": format!("probe.{name}.v1"),
@@ -96,7 +98,8 @@ async fn a_replay_publishes_scheduled_events_at_once_and_reports_missing_ones() 
     let answer = line(ids::derive(cause, "probe/answer-later", 0), "answered", HOUR, of_handler);
     let folder = sagamesh_testkit::scratch::dir("scheduled").unwrap();
     for (n, is_same) in [(HOUR, true), (0, false)] {
-        let (database, file) = (database().await, folder.path().join("flow.jsonl"));
+        let database = database().await;
+        let file = folder.path().join("flow.jsonl");
         std::fs::write(&file, line(cause, "opened", n, json!({})) + &answer).unwrap();
         let replayed = TestBed::new(service().subscribe(AnswerLater), database.pool().clone()).replay(&file).await;
         assert_eq!(replayed.is_ok(), is_same, "{replayed:?}");

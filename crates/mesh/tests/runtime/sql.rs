@@ -40,7 +40,8 @@ fn with(mut headers: Value, name: &str, value: &str) -> Option<Value> {
 
 #[tokio::test]
 async fn mesh_publish_writes_the_same_row_as_the_runtime() {
-    let (ours, theirs) = (database().await, database().await);
+    let ours = database().await;
+    let theirs = database().await;
     let opened = Opened { id: Uuid::from_u128(1), n: 1 };
     let bed = TestBed::new(service().subscribe(AnswerOpened::always()), ours.pool().clone());
     bed.deliver_message(message(&opened, Uuid::from_u128(7)).unwrap(), false).await;
@@ -104,7 +105,10 @@ async fn every_key_gets_the_same_flow_and_subject_as_in_the_runtime() {
 async fn a_body_is_refused_exactly_when_the_runtime_refuses_it() {
     let nested = |depth: usize| format!("{{\"a\":{}{}}}", "[".repeat(depth - 1), "]".repeat(depth - 1));
     let sized = |bytes: usize| format!("{{\"a\":\"{}\"}}", "é".repeat((bytes - 8) / 2));
-    let (deep, deeper, large, larger) = (nested(32), nested(33), sized(61_440), sized(61_442));
+    let deep = nested(32);
+    let deeper = nested(33);
+    let large = sized(61_440);
+    let larger = sized(61_442);
     let database = database().await;
     let mut db = database.pool().acquire().await.unwrap();
     for (body, cause) in [
@@ -138,7 +142,8 @@ async fn a_body_is_refused_exactly_when_the_runtime_refuses_it() {
 async fn a_bad_type_key_or_cause_is_refused_by_name() {
     let database = database().await;
     let mut db = database.pool().acquire().await.unwrap();
-    let (long, nil) = ("k".repeat(129), Uuid::nil().to_string());
+    let long = "k".repeat(129);
+    let nil = Uuid::nil().to_string();
     for (event_type, key, headers, expected) in [
         ("orders.created.v1", "k", None, "the service probe cannot publish an event of the domain orders"),
         ("probe.Answered.v1", "k", None, "is not of the form"),
@@ -165,7 +170,8 @@ async fn a_bad_type_key_or_cause_is_refused_by_name() {
 
 /// CloudEvents without data, each as its attributes.
 fn cloud_events() -> Vec<Value> {
-    let (uuid, nil) = (Uuid::from_u128(0xabc << 100 | 7), Uuid::nil());
+    let uuid = Uuid::from_u128(0xabc << 100 | 7);
+    let nil = Uuid::nil();
     let variants = [
         json!({}),
         json!({ "id": uuid }),
@@ -228,7 +234,8 @@ async fn a_cloud_event_as_cause_gives_the_same_ids_and_flow_as_the_runtime() {
 #[tokio::test]
 async fn a_claim_is_keyed_by_source_and_id_and_honours_existing_inbox_rows() {
     let database = database().await;
-    let (old, new) = (Uuid::from_u128(1).to_string(), Uuid::from_u128(2).to_string());
+    let old = Uuid::from_u128(1).to_string();
+    let new = Uuid::from_u128(2).to_string();
     execute(database.pool(), format!("insert into mesh.inbox (event_id, subscriber) values ('{old}', 's')")).await;
     for (source, id, subscriber, is_first) in [
         ("/eu", "A 17", "s", true),
@@ -256,7 +263,8 @@ async fn common_argument_types_are_accepted_and_an_untyped_body_is_json() {
     for type_cast in ["", "::text", "::varchar"] {
         for (key, key_cast) in keys.into_iter().chain([(uuid.as_str(), "::uuid")]) {
             for (body_cast, stored) in bodies {
-                let (event_type, typed_key) = (format!("'{TYPE}'{type_cast}"), format!("'{key}'{key_cast}"));
+                let event_type = format!("'{TYPE}'{type_cast}");
+                let typed_key = format!("'{key}'{key_cast}");
                 let body = format!(r#"'{{"b":1,"a":2}}'{body_cast}"#);
                 let call = format!(
                     "select mesh.publish({event_type}, {typed_key}, {body}),
@@ -348,7 +356,8 @@ async fn mesh_publish_inherits_the_context_and_set_context_adds_to_it_until_the_
 
 #[tokio::test]
 async fn mesh_schedule_writes_the_same_row_as_the_runtime_and_can_be_cancelled() {
-    let (ours, theirs) = (database().await, database().await);
+    let ours = database().await;
+    let theirs = database().await;
     let opened = Opened { id: Uuid::from_u128(1), n: 3_600_000 };
     let bed = TestBed::new(service().subscribe(AnswerLater), ours.pool().clone());
     bed.deliver_message(message(&opened, Uuid::from_u128(7)).unwrap(), false).await;

@@ -137,7 +137,8 @@ impl Subscriber for CloseOpened {
 
 /// The messages of one dual-published `Closed`, in major versions 1 and 2.
 fn both_versions(key: u128, minutes: u32) -> [RawMessage; 2] {
-    let (id, occurrence) = (Uuid::from_u128(key), occurrence(key));
+    let id = Uuid::from_u128(key);
+    let occurrence = occurrence(key);
     let older = in_major(&message(&ClosedBefore { id, minutes }, occurrence).unwrap(), occurrence);
     let newer = message(&Closed { id, seconds: minutes * 60 }, ids::of_major(occurrence, 2)).unwrap();
     [older, in_major(&newer, occurrence)]

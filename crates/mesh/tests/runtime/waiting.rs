@@ -12,7 +12,8 @@ use crate::world::{World, execute};
 async fn a_wait_ends_with_the_usual_reply_and_a_repeat_gets_an_outcome_that_has_no_event() {
     let world = World::start().await;
     let (running, client) = Client::start(&world).await;
-    let (patient, since) = (client.ask(2, "wait=999"), Instant::now());
+    let patient = client.ask(2, "wait=999");
+    let since = Instant::now();
     assert_eq!(client.ask(1, "wait=1").await.unwrap(), "202 0");
     assert!(since.elapsed() >= Duration::from_secs(1));
     for Opened { id, n } in [opened(1), opened(2)] {
@@ -27,7 +28,8 @@ async fn a_wait_ends_with_the_usual_reply_and_a_repeat_gets_an_outcome_that_has_
 #[tokio::test]
 async fn a_failing_outcome_and_a_shutdown_end_the_wait_with_the_usual_reply() {
     let world = World::start().await;
-    let ((running, client), since) = (Client::start(&world).await, Instant::now());
+    let (running, client) = Client::start(&world).await;
+    let since = Instant::now();
     execute(world.pool(), "alter table effect rename to hidden").await;
     assert_eq!(client.ask(1, "wait=60").await.unwrap(), "202 0");
     execute(world.pool(), "alter table hidden rename to effect").await;

@@ -23,7 +23,8 @@ pub(crate) async fn expire_ack_wait(jetstream: &jetstream::Context) {
     })
     .await
     .unwrap();
-    let (client, delivery) = (jetstream.client(), durable.delivered.consumer_sequence);
+    let client = jetstream.client();
+    let delivery = durable.delivered.consumer_sequence;
     // The server ignores a nak of a message that is acknowledged.
     for sequence in durable.ack_floor.stream_sequence + 1..=durable.delivered.stream_sequence {
         let subject = format!("$JS.ACK.{}.{SERVICE}.1.{sequence}.{delivery}.0.0", sagamesh::STREAM);

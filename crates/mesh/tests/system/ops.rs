@@ -75,7 +75,8 @@ async fn a_service_sends_heartbeats_and_reports_dead_letters_at_once() {
     let failing = &handler(&beat)["retrying"][0];
     assert_eq!((&failing["error"], &failing["attempts_max"]), (&json!("locked"), &json!(1_000)));
     assert!(failing["attempt"].as_u64().unwrap() >= 1 && failing["next_at"].is_string(), "{failing}");
-    let (watermark, place) = (handler(&beat)["watermark"].as_u64().unwrap(), failing["sequence"].as_u64().unwrap());
+    let watermark = handler(&beat)["watermark"].as_u64().unwrap();
+    let place = failing["sequence"].as_u64().unwrap();
     assert!(watermark < place, "{watermark} is past {place}, which is not settled");
     assert!(beat["unacknowledged"].as_u64().unwrap() >= 1);
     assert_eq!((&beat["database"]["ok"], &beat["nats"]["ok"]), (&json!(true), &json!(true)));

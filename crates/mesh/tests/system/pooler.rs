@@ -63,7 +63,8 @@ async fn a_poolers_own_error_is_an_outage_and_a_missing_bind_behind_it_is_none()
     let settings = "default_pool_size = 1\nquery_wait_timeout = 1";
     let pooler = Pooler::in_transaction_mode(&postgres, SERVICE, settings).await.unwrap();
     let options: PgConnectOptions = pooler.through(&postgres.url_for(SERVICE, SERVICE)).parse().unwrap();
-    let (mut first, mut second) = (options.connect().await.unwrap(), options.connect().await.unwrap());
+    let mut first = options.connect().await.unwrap();
+    let mut second = options.connect().await.unwrap();
     sqlx::raw_sql("begin").execute(&mut first).await.unwrap();
 
     let queued = sqlx::raw_sql("select").execute(&mut second).await.unwrap_err();

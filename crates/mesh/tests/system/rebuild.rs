@@ -68,7 +68,8 @@ async fn other(_: &mut Tx, _: Answered) -> Result<Handled, Failure> {
 async fn a_killed_rebuild_continues_and_applies_each_event_once_while_other_subscribers_work() {
     let replica = || service().subscribe_batch(ListMany).subscribe(Other);
     let (rig, first) = Rig::start(replica()).await;
-    let (world, round) = (&rig.world, |n| Vec::from_iter((1..=100).map(|key| Opened { id: Uuid::from_u128(key), n })));
+    let world = &rig.world;
+    let round = |n| Vec::from_iter((1..=100).map(|key| Opened { id: Uuid::from_u128(key), n }));
     for numbers in [1..=21, 22..=23] {
         first.publish(&Vec::from_iter(numbers.flat_map(round))).await.unwrap();
         world.until_published().await;
@@ -115,7 +116,8 @@ async fn the_reset_waits_for_a_delivery_in_flight() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_read_model_is_rebuilt_as_one_in_stream_order_and_its_parked_deliveries_keep_their_order() {
     let (rig, first) = Rig::start(service().subscribe(OpenRow)).await;
-    let (world, id) = (&rig.world, |n: u32| Uuid::from_u128(n.into()));
+    let world = &rig.world;
+    let id = |n: u32| Uuid::from_u128(n.into());
     let answer = async |key, n| {
         let raw = message(&Answered { id: id(key), n }, id(1_000 + n)).unwrap();
         world.publish(&raw, &format!("answer {n}")).await;

@@ -45,7 +45,8 @@ pub(super) fn without_unused_flags(command: Command) -> Command {
 
 /// Replaces clap's list of subcommands.
 pub(super) fn grouped(command: Command) -> Command {
-    let (heading, literal) = (command.get_styles().get_header(), command.get_styles().get_literal());
+    let heading = command.get_styles().get_header();
+    let literal = command.get_styles().get_literal();
     let row = |name: &&str| {
         Some(format!("\n  {literal}{name:<12}{literal:#} {}", command.find_subcommand(name)?.get_about()?))
     };

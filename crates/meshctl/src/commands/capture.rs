@@ -135,7 +135,8 @@ pub(crate) async fn capture(
     }
     let mut output = Output::new(file)?;
     let (found, services) = tokio::join!(wanted.read(broker), Services::discover(broker));
-    let (mut spool, services) = (found?, services?);
+    let mut spool = found?;
+    let services = services?;
     let kept = match &personal {
         Some(fields) => fields.clone(),
         // Without a catalogue, every field that is named like a secret counts as one.
@@ -147,7 +148,8 @@ pub(crate) async fn capture(
     let (builds, gaps) = Default::default();
     let mut header = Header { time: clock::now(), selection: wanted.to_string(), builds, pseudonyms: fields, gaps };
     header.add_writer(Header::BY_CAPTURE);
-    let (mut progress, mut done) = (Progress::new("capturing flows", spool.len() as u64), 0);
+    let mut progress = Progress::new("capturing flows", spool.len() as u64);
+    let mut done = 0;
     let mut restore_to = None;
     while let Some(mut batch) = spool.next_batch()? {
         services.complete(broker, &mut batch, &mut header.builds).await?;

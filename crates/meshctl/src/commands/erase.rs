@@ -138,7 +138,8 @@ impl Erase {
             }
         }
         let mut plan = Plan::default();
-        (plan.query, plan.also) = (request.query, self.also.iter().cloned().collect());
+        plan.query = request.query;
+        plan.also = self.also.iter().cloned().collect();
         Ok(plan)
     }
 }

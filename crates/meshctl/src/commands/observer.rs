@@ -123,7 +123,8 @@ impl MeshClient for Client {
     }
 
     async fn capture(&self, flow: &str, personal_fields: &BTreeSet<String>) -> anyhow::Result<Vec<u8>> {
-        let (broker, personal) = (self.broker.clone(), Some(personal_fields.iter().cloned().collect()));
+        let broker = self.broker.clone();
+        let personal = Some(personal_fields.iter().cloned().collect());
         let wanted = Wanted::Named { flows: vec![flow.to_owned()], dead: Vec::new(), all: false };
         // A capture writes and syncs files, which would block a thread that serves requests.
         let work = tokio::task::spawn_blocking(move || {

@@ -109,7 +109,8 @@ async fn reload(pid_file: &Path, files: &[PathBuf]) {
             match reload_twice(pid_file).await {
                 Ok(()) => {
                     say("the server was told to reload");
-                    (loaded, reported) = (current, String::new());
+                    loaded = current;
+                    reported = String::new();
                 }
                 Err(error) => report(&mut reported, format!("cannot signal the server: {error:#}")),
             }

@@ -205,7 +205,9 @@ impl Replay {
         let sources = Vec::from_iter(files.iter().map(|(_, source)| source));
         let options = self.options(&judge.catalogue, 0);
         let (mut servers, rows, baselines) = self.start(&running, &sources, &options).await.map_err(did_not_start)?;
-        let (mut reports, mut last, mut baselines) = (Vec::new(), LastRun::default(), baselines.into_iter());
+        let mut reports = Vec::new();
+        let mut last = LastRun::default();
+        let mut baselines = baselines.into_iter();
         let mut standalone = None;
         let first_seed = self.seed.unwrap_or_else(|| clock::draw_id().as_u64_pair().1 % 1_000_000);
         for (mut report, source) in files {
@@ -254,7 +256,9 @@ impl Replay {
         for path in &self.files {
             let source = Source::open(path)?;
             self.check(&source)?;
-            let (mut report, mut findings, mut undeclared) = (FileReport::new(&source, format), Findings::default(), 0);
+            let mut report = FileReport::new(&source, format);
+            let mut findings = Findings::default();
+            let mut undeclared = 0;
             for part in source.parts()? {
                 let part = part?;
                 report.add_part(&part);
@@ -314,14 +318,16 @@ impl Replay {
         }
         // The other project is done before this one is built, since the two may share a target directory.
         let mut servers = Servers::start(&other, !self.no_build, &self.from, &self.load, &self.network).await?;
-        let (mut theirs, mut baselines) = (Vec::new(), Vec::new());
+        let mut theirs = Vec::new();
+        let mut baselines = Vec::new();
         for source in sources {
             let (rows, reproduced) = baseline(&mut servers, source, options).await?;
             theirs.push(rows);
             baselines.push(reproduced);
         }
         drop(servers);
-        let (mut servers, mut comparison) = (start(running).await?, Comparison::new(folder.clone()));
+        let mut servers = start(running).await?;
+        let mut comparison = Comparison::new(folder.clone());
         for (source, theirs) in sources.iter().zip(&theirs) {
             comparison.add(theirs, &written(&mut servers, source, options, |_, _, _| ()).await?);
         }
@@ -348,7 +354,9 @@ impl Replay {
 
     fn options(&self, catalogue: &Catalogue, seed: u64) -> Options {
         let has = |mutation| self.mutate.contains(&mutation);
-        let (duplicate, reorder, crash) = (has(Mutation::Duplicate), has(Mutation::Reorder), has(Mutation::Crash));
+        let duplicate = has(Mutation::Duplicate);
+        let reorder = has(Mutation::Reorder);
+        let crash = has(Mutation::Crash);
         let mutations = (!self.mutate.is_empty()).then_some(Mutations { duplicate, reorder, crash, seed });
         Options { actions: catalogue.actions(), mutations }
     }
@@ -356,7 +364,8 @@ impl Replay {
 
 /// Whether two projects find a Cargo binary at the same path.
 async fn share_binaries(one: &Project, other: &Project) -> anyhow::Result<bool> {
-    let (ours, theirs) = (programs::find(one).await?, programs::find(other).await?);
+    let ours = programs::find(one).await?;
+    let theirs = programs::find(other).await?;
     let mut binaries = ours.iter().filter(|launch| matches!(launch.service.program, Program::Cargo(_)));
     Ok(binaries.any(|binary| theirs.iter().any(|it| it.serve == binary.serve)))
 }

@@ -55,7 +55,8 @@ impl Run {
     }
 
     async fn supervise(&self, program: &Launch) -> anyhow::Result<Outcome> {
-        let (sidecar, mut signals) = (program.relay("serve")?, Signals::new()?);
+        let sidecar = program.relay("serve")?;
+        let mut signals = Signals::new()?;
         let mut env = program.service.deployed_environment();
         env.entry(DIGEST_VARIABLE.into()).or_insert_with(|| program.service.digest(&[]).into());
         if program.service.database && !env.contains_key(OsStr::new("MESH_DATABASE_URL")) {
@@ -64,7 +65,8 @@ impl Run {
         let (address, _reserved) = listen_address(&env, program.service.port)?;
         let drain = supervisor::drain_time(&Vec::from_iter(env.clone()));
         let spawn = |name: &str, command: &CommandLine, env: &Environment, address| {
-            let (name, env) = (format!("the {name} of {}", self.service), Vec::from_iter(env.clone()));
+            let name = format!("the {name} of {}", self.service);
+            let env = Vec::from_iter(env.clone());
             let start = Start { name: &name, command, directory: &program.directory, env: &env, address };
             ChildProcess::spawn(start.program().attached())
         };

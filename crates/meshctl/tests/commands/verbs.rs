@@ -136,7 +136,8 @@ async fn an_unreachable_mesh_exits_with_3_and_a_usage_error_with_2() {
 #[tokio::test]
 async fn flags_take_precedence_over_environment_variables() {
     let nats = restricted_server().await;
-    let (caller, url) = (Caller::of(&nats), nats.url());
+    let caller = Caller::of(&nats);
+    let url = nats.url();
     let url = url.as_str();
     let cases: [(&[&str], i32); 4] = [
         // With both variables set, `MESH_STATE_DIR` wins, and no such run exists.
@@ -249,7 +250,8 @@ async fn the_loyalty_example_is_compatible_with_the_shop() {
     let caller = Caller { url: "nats://127.0.0.1:1".to_owned(), creds: None };
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     let path = |part: &str| root.join(part).to_str().unwrap().to_owned();
-    let (contracts, users) = (path("examples/loyalty/contracts"), path("examples/loyalty/nats/users.json"));
+    let contracts = path("examples/loyalty/contracts");
+    let users = path("examples/loyalty/nats/users.json");
     let derive = ["nats", "permissions", "--catalogue", &contracts];
     let (_, derived) = caller.run(&derive).await;
     assert_eq!(derived, serde_json::from_slice::<Value>(&std::fs::read(&users).unwrap()).unwrap());

@@ -58,7 +58,8 @@ async fn live(language: &str, project: Project) {
     project.until("doctor", is_ready).await;
 
     let trips = PgPool::connect(&postgres.url("trips")).await.unwrap();
-    let (client, begun) = (http::client(), Instant::now());
+    let client = http::client();
+    let begun = Instant::now();
     let request = async |n: usize| {
         let request = client.post(format!("http://{}/trips", addresses[n % 3])).header("idempotency-key", n);
         let body = json!({ "traveller": "Ada", "flight": "XY100", "seats": 1 });

@@ -56,12 +56,14 @@ fn another_projects_event_keeps_its_field_names(project: &Generated) {
 
     let mut body: Value = AWKWARD_NAMES.iter().zip(10..).map(|(name, day)| (*name, format!("2026-01-{day}"))).collect();
     body["lines"] = json!([body.clone(), {}]);
-    (body["order_id"], body["reason"]) = (json!(uuid::Uuid::from_u128(1)), json!("a_later_code"));
+    body["order_id"] = json!(uuid::Uuid::from_u128(1));
+    body["reason"] = json!("a_later_code");
     let zod = "const { OrderCancelled } = await import('./generated/events.ts');
                console.log(JSON.stringify(OrderCancelled.schema.parse(JSON.parse(process.argv[1]))))";
     let pydantic = "import sys; from generated.events import OrderCancelled as Body\n\
                     print(Body.model_validate_json(sys.argv[1]).model_dump_json(exclude_none=True))";
-    let (mut node, mut python) = (project.command("node"), project.command("sh"));
+    let mut node = project.command("node");
+    let mut python = project.command("sh");
     node.args(["--import", "tsx", "--input-type=module", "--eval", zod]);
     python.args(["-c", r#"cd apps/audit && .venv/bin/python -W error -c "$0" "$1""#, pydantic]);
     for mut reader in [node, python] {

@@ -119,7 +119,8 @@ impl Generated {
 fn expect_exit(code: i32, command: &mut Command) -> String {
     let output = command.output().unwrap();
     let line = format!("{:?}", command.get_args().collect::<Vec<_>>());
-    let (printed, stderr) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
+    let printed = String::from_utf8_lossy(&output.stdout);
+    let stderr = String::from_utf8_lossy(&output.stderr);
     assert_eq!(output.status.code(), Some(code), "{line}:\n{printed}\n{stderr}");
     let warnings = [
         "warning: unused",

@@ -118,7 +118,8 @@ async fn live(project: &Generated, command: &[&str], is_on_library: bool) {
 
 /// Sends the requests of one burst, of which none may fail.
 async fn burst(service: &Deployment, round: u128) {
-    let (client, url) = (http::client(), format!("http://{}/payments", service.api));
+    let client = http::client();
+    let url = format!("http://{}/payments", service.api);
     let request = async |n| {
         let id = uuid::Builder::from_random_bytes(Uuid::from_u128(n).into_bytes()).into_uuid();
         let answer = client.post(&url).json(&json!({ "id": id })).timeout(rig::PATIENCE).send().await.unwrap();

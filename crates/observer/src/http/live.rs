@@ -43,7 +43,9 @@ pub(super) async fn live(
     RawQuery(query): RawQuery,
 ) -> Result<impl IntoResponse, Error> {
     let flow = parameter(&query.unwrap_or_default(), "flow")?.map(|name| ids::flow(&name));
-    let (changes, shutdown, now) = (observer.changes.subscribe(), observer.shutdown.clone(), Instant::now());
+    let changes = observer.changes.subscribe();
+    let shutdown = observer.shutdown.clone();
+    let now = Instant::now();
     let listener = Listener { observer, changes, flow, has_changed: true, next_change: now, next_status: now };
     let events = stream::unfold(listener, |mut listener| async move {
         let event = Event::default().event(listener.next().await).json_data(listener.observer.status()).ok()?;
@@ -59,7 +61,8 @@ impl Listener {
         loop {
             tokio::select! {
                 () = sleep_until(self.next_change), if self.has_changed => {
-                    (self.has_changed, self.next_change) = (false, Instant::now() + CHANGE_EVERY);
+                    self.has_changed = false;
+                    self.next_change = Instant::now() + CHANGE_EVERY;
                     return "change";
                 }
                 () = sleep_until(self.next_status) => {

@@ -80,7 +80,8 @@ async fn preview(
     selection: Result<Query<Selection>, QueryRejection>,
 ) -> Response {
     page.show("preview.html", async {
-        let (Path(action), Query(selection)) = (action?, selection?);
+        let Path(action) = action?;
+        let Query(selection) = selection?;
         let preview = observer.preview(&page.caller, &selection.request(action)?).await?;
         Ok(context! { preview => Serde(preview) })
     })
@@ -94,7 +95,8 @@ async fn act(
     request: Result<Form<ActionRequest>, FormRejection>,
 ) -> Response {
     let started = async {
-        let (Path(action), Form(request)) = (action?, request?);
+        let Path(action) = action?;
+        let Form(request) = request?;
         Ok::<_, Failure>(observer.act(&page.caller, action, &request).await?)
     };
     match started.await {

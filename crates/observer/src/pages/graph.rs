@@ -98,7 +98,8 @@ fn lay_out<'a>(mut nodes: Vec<Node<'a>>, links: &[(usize, usize, Option<&'a Grap
 
     for (index, node) in nodes.iter_mut().enumerate() {
         if let Some(NodeLabel { x: Some(x), y: Some(y), .. }) = layout.node(&index.to_string()) {
-            (node.x, node.y) = (*x, *y);
+            node.x = *x;
+            node.y = *y;
         }
     }
     let arrows = links.iter().filter_map(|(from, to, subscription)| {

@@ -121,7 +121,8 @@ pub(super) fn draw(page: &TimelinePage) -> Timeline<'_> {
     }
 
     let published = groups.iter().zip(causes).zip(positions).map(|((group, cause), x)| {
-        let (event, count) = (&events[group[0]], group.len());
+        let event = &events[group[0]];
+        let count = group.len();
         let deliveries = cause_of(event).filter(|_| count == 1).into_iter().flat_map(|cause| &cause.deliveries);
         let own = deliveries.filter(|tried| tried.service == event.service && tried.subscriber == event.handler);
         let failed_attempts = own.map(|delivery| delivery.failed_attempts).sum();
@@ -155,13 +156,16 @@ fn acts<'a>(page: &'a TimelinePage, row_of: &HashMap<Uuid, usize>) -> Vec<(Row<'
 
 /// The rows that reach to the present: deliveries that have not succeeded, and open steps.
 fn waiting<'a>(page: &'a TimelinePage, row_of: &HashMap<Uuid, usize>) -> Vec<Row<'a>> {
-    let (events, expected, mut rows) = (&page.events, &page.expected, Vec::new());
+    let events = &page.events;
+    let expected = &page.expected;
+    let mut rows = Vec::new();
     let deliveries = events.iter().flat_map(|event| event.deliveries.iter().map(move |delivery| (event, delivery)));
     let unsettled = Vec::from_iter(deliveries.filter(|(_, it)| ["retrying", "parked", "dead"].contains(&&*it.state)));
     for group in fold_alike(unsettled.iter().map(|(_, it)| Some((&it.service, &it.subscriber, &it.state, &it.reason))))
     {
         let (event, delivery) = unsettled[group[0]];
-        let (subject, cause) = (Subject::Delivery { event, delivery }, row_of.get(&event.id).copied());
+        let subject = Subject::Delivery { event, delivery };
+        let cause = row_of.get(&event.id).copied();
         rows.push(Row { service: &delivery.service, subject, count: group.len(), x: 1.0, cause });
     }
     for group in fold_alike(expected.iter().map(|step| Some((&step.expect, &step.because_of)))) {
@@ -169,7 +173,8 @@ fn waiting<'a>(page: &'a TimelinePage, row_of: &HashMap<Uuid, usize>) -> Vec<Row
         let parts = page.parts.iter().find(|parts| parts.step == *step);
         let latest = || events.iter().rfind(|event| step.because_of.contains(&event.event)).map(|event| event.id);
         let opener = parts.and_then(|parts| parts.open.first()).map(|part| part.event_id).or_else(latest);
-        let (subject, cause) = (Subject::Expected { step, parts }, opener.and_then(|id| row_of.get(&id).copied()));
+        let subject = Subject::Expected { step, parts };
+        let cause = opener.and_then(|id| row_of.get(&id).copied());
         rows.push(Row { service: &step.service, subject, count: group.len(), x: 1.0, cause });
     }
     rows

@@ -87,7 +87,9 @@ impl Observer {
         paging: &Paging,
     ) -> Result<TimelinePage, Error> {
         let flow_id = self.flow_named(name).await?;
-        let (status, model, now) = (self.status(), self.model(), clock::now());
+        let status = self.status();
+        let model = self.model();
+        let now = clock::now();
         let read_to = self.store.checkpoint().await?.stream_sequence;
         let flow = self.store.derived(&[flow_id], &model.kinds, now).await?.pop().ok_or_else(|| not_found(name))?;
         let mut page = self.page(&flow, paging, version).await?;
@@ -100,7 +102,10 @@ impl Observer {
             self.reports(&flow.timeline, read_to, &related, &shown, &model).await?;
         // An error, also that in an anomaly, may quote a personal value of a saga's state.
         sagas.iter().for_each(|(_, saga)| mask.learn(saga.state.as_bytes()));
-        let (page, mask, model, deliveries) = (&page, &mask, &*model, &*deliveries);
+        let page = &page;
+        let mask = &mask;
+        let model = &*model;
+        let deliveries = &*deliveries;
         let whys = waits.why();
         let record = record(&flow, &waits, &failed, model, now);
         let Derived { mut timeline, has_unmatched_parts, .. } = flow;

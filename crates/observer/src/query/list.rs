@@ -143,7 +143,8 @@ impl Observer {
     /// # Errors
     /// When the query is empty, or the database is unavailable.
     pub async fn lookup(&self, caller: &Caller, query: &str) -> Result<Lookup, Error> {
-        let (status, query) = (self.status(), query.trim());
+        let status = self.status();
+        let query = query.trim();
         if query.is_empty() {
             return Err(Error::invalid("q", "give a flow id, an event id or a key"));
         }
@@ -167,7 +168,8 @@ impl Observer {
     async fn rows(&self, caller: &Caller, flows: Vec<FlowRecord>) -> Result<Vec<FlowRow>, Error> {
         // A key that is the flow's id is in every link to the flow, so masking it would hide nothing.
         let with_own_key = flows.iter().filter(|flow| Uuid::try_parse(&flow.key).is_err());
-        let (mut mask, ids) = (self.mask(caller), Vec::from_iter(with_own_key.map(|flow| flow.flow_id)));
+        let mut mask = self.mask(caller);
+        let ids = Vec::from_iter(with_own_key.map(|flow| flow.flow_id));
         if mask.is_active() && !ids.is_empty() {
             // Only keys are masked here, and a list must not take longer because one of its flows is long.
             self.store.first_messages(&ids, |_, rows| rows.iter().for_each(|row| mask.learn(&row.body))).await?;

@@ -21,9 +21,11 @@ impl Observer {
     /// # Errors
     /// When the database is unavailable.
     pub async fn overview(&self) -> Result<Overview, Error> {
-        let (status, last) = (self.status(), minute_of(clock::now()));
+        let status = self.status();
+        let last = minute_of(clock::now());
         let first = last - MINUTES_SHOWN + 1;
-        let (categories, activity) = (self.store.categories().await?, self.store.activity(first, last).await?);
+        let categories = self.store.categories().await?;
+        let activity = self.store.activity(first, last).await?;
         let by_state = sums(&categories, |category| Some(category.state.as_str()));
         let state = |state: FlowState| StateCount {
             state: state.as_str().to_owned(),
@@ -50,15 +52,19 @@ impl Observer {
     /// # Errors
     /// When the database is unavailable.
     pub async fn graph(&self) -> Result<Graph, Error> {
-        let (model, services, rates) = (self.model(), self.services(), self.rates().await?);
+        let model = self.model();
+        let services = self.services();
+        let rates = self.rates().await?;
         let rate = |event: &str| rates.get(event).copied().unwrap_or_default();
-        let (mut events, mut edges) = (Vec::<GraphEvent>::new(), Vec::new());
+        let mut events = Vec::<GraphEvent>::new();
+        let mut edges = Vec::new();
         for entry in &model.declarations.services {
             for declared in &entry.events {
                 let event = declared.event_type.qualified_name();
                 if events.iter().all(|known| known.event != event) {
                     let roles = serde_json::from_value(serde_json::json!(declared.outcome)).unwrap_or_default();
-                    let (name, service) = (display_name(&event), entry.service.clone());
+                    let name = display_name(&event);
+                    let service = entry.service.clone();
                     events.push(GraphEvent { per_minute: rate(&event), name, service, roles, event });
                 }
             }

@@ -13,7 +13,8 @@ use crate::view::{Instance, Service, Services, Subscriber, Time};
 impl Observer {
     /// The services that are declared or send heartbeats.
     pub fn services(&self) -> Services {
-        let (model, mut beats) = (self.model(), self.heartbeats.by_service());
+        let model = self.model();
+        let mut beats = self.heartbeats.by_service();
         let declared = &model.declarations.services;
         for entry in declared {
             beats.entry(entry.service.clone()).or_default();

@@ -214,7 +214,8 @@ impl Outlined {
         let own = older.iter().map(|it| it.metadata.key.clone()).find(|key| ids::is_flow_of(self.flow_id, key));
         let own = own.unwrap_or_else(|| self.flow_id.to_string());
         for event in &mut older {
-            (event.metadata.key, event.metadata.causation_id) = (own.clone(), None);
+            event.metadata.key = own.clone();
+            event.metadata.causation_id = None;
         }
         events.append(&mut older);
         Ok((events, true))

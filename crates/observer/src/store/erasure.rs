@@ -31,7 +31,8 @@ impl Store {
         let page = |sql| sqlx::query_as::<_, Stored>(sql).bind(last.0).bind(last.1).bind(PAGE_EVENTS);
         let finds_flows = request.query.value.is_some() && request.order.is_none();
         let select = if finds_flows { page(ALL) } else { page(OF_FLOWS).bind(Vec::from_iter(&request.query.flows)) };
-        let (mut rows, mut read) = (select.fetch(&self.pool), 0);
+        let mut rows = select.fetch(&self.pool);
+        let mut read = 0;
         while let Some((flow, sequence, event, header_flow, headers, body)) = rows.try_next().await? {
             let headers = String::from_utf8_lossy(&headers);
             let values = headers.split('\n').filter_map(|line| Some(line.split_once(": ")?.1.as_bytes()));
@@ -39,7 +40,8 @@ impl Store {
             // The other stores know an event by the flow of its header.
             let known_as = header_flow.filter(|_| !request.query.flows.contains(&flow)).unwrap_or(flow);
             search.selects("event", &Record { flow: Some(known_as), about: vec![event], is_open: false, text: &text });
-            (last, read) = ((flow, sequence), read + 1);
+            last = (flow, sequence);
+            read += 1;
         }
         Ok((read == PAGE_EVENTS).then(|| serde_json::to_string(&last)).transpose()?)
     }

@@ -142,7 +142,8 @@ impl Explanation {
 impl FlowRecord {
     pub(crate) fn new(flow: &Derived, kinds: &Kinds, explanation: Option<Explanation>, now: Timestamp) -> Self {
         let timeline = &flow.timeline;
-        let (is_open, last_sequence) = (timeline.state.is_open(), last_sequence(timeline));
+        let is_open = timeline.state.is_open();
+        let last_sequence = last_sequence(timeline);
         let applies = |known: &Explanation| is_open || known.cause == DEAD_LETTER;
         let explanation = explanation.filter(|known| applies(known) && known.last_sequence == last_sequence);
         let first_ask = || clock::at(now.unix_millis() + EXPLAIN_AFTER_MS).as_offset();

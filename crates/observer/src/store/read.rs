@@ -86,7 +86,8 @@ impl Store {
         if flows.is_empty() {
             return Ok(Vec::new());
         }
-        let (mut connection, mut derived) = (self.pool.acquire().await?, Vec::new());
+        let mut connection = self.pool.acquire().await?;
+        let mut derived = Vec::new();
         derive::each(&mut connection, flows, &[], kinds, now, |_| false, |flow| derived.push(flow)).await?;
         Ok(derived)
     }

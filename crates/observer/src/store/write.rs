@@ -131,7 +131,8 @@ impl Writer {
     ) -> sqlx::Result<()> {
         let stored = read::flows_by_id(&mut *self.transaction, flows).await?;
         let stored: HashMap<Uuid, FlowRecord> = stored.into_iter().map(|flow| (flow.flow_id, flow)).collect();
-        let (now, mut derived) = (self.now, Vec::new());
+        let now = self.now;
+        let mut derived = Vec::new();
         let take = |flow: derive::Derived| {
             let id = flow.timeline.flow_id;
             let explanation = explanations.remove(&id).or_else(|| stored.get(&id)?.explanation());

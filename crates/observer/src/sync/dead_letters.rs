@@ -14,7 +14,8 @@ const MARKED_AT_ONCE: usize = 500;
 
 pub(super) async fn mark_flows(observer: &Observer) -> anyhow::Result<()> {
     let marked = observer.store.closed_with_dead_letters().await?;
-    let (mut dead, mut listed) = (HashMap::<Uuid, String>::new(), HashSet::new());
+    let mut dead = HashMap::<Uuid, String>::new();
+    let mut listed = HashSet::new();
     for (service, beats) in observer.heartbeats.by_service() {
         let has_some = beats.iter().flat_map(|beat| &beat.details.handlers).any(|it| it.dead + it.parked > 0);
         if has_some || marked.iter().any(|flow| flow.category.service.as_ref() == Some(&service)) {
@@ -42,7 +43,8 @@ pub(super) async fn mark_flows(observer: &Observer) -> anyhow::Result<()> {
         explanations.insert(flow.flow_id, Explanation::of_closed(flow, dead.get(&flow.flow_id).cloned()));
     }
     if !explanations.is_empty() {
-        let (mut writer, flows) = (observer.store.write().await?, Vec::from_iter(explanations.keys().copied()));
+        let mut writer = observer.store.write().await?;
+        let flows = Vec::from_iter(explanations.keys().copied());
         writer.derive(&observer.model().kinds, &flows, explanations).await?;
         observer.announce(writer.commit().await?);
     }

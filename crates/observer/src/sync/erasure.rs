@@ -20,7 +20,8 @@ pub(super) async fn serve(observer: &Observer) -> anyhow::Result<()> {
 
 async fn answer(observer: &Observer, body: &[u8]) -> anyhow::Result<Answer> {
     let call = Call::read(body).context("the request cannot be read")?;
-    let (request, mut search) = (&call.request, Search::within(&call.request, call.scope())?);
+    let request = &call.request;
+    let mut search = Search::within(&call.request, call.scope())?;
     let next = observer.store.search_page(&mut search).await?;
     if let (Some(order), None) = (&request.order, &next) {
         tracing::info!(erasure = %order.id, who = order.who, reason = order.reason, "an erasure was requested");

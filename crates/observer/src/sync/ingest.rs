@@ -35,7 +35,10 @@ pub(super) async fn run(observer: Observer) {
 /// Empties the read model.
 pub(crate) async fn reset(observer: &Observer, reason: &str) -> sqlx::Result<()> {
     tracing::warn!(reason, "rebuilding the read model from the stream");
-    observer.update_status(|status| (status.state, status.sequence) = (Freshness::CatchingUp, 0));
+    observer.update_status(|status| {
+        status.state = Freshness::CatchingUp;
+        status.sequence = 0;
+    });
     let mut writer = observer.store.write().await?;
     writer.reset(reason).await?;
     writer.commit().await?;
@@ -61,7 +64,8 @@ async fn follow(observer: &Observer) -> anyhow::Result<()> {
         Continuity::Broken { reason } => return Ok(reset(observer, reason).await?),
     }
     report(observer, &checkpoint, reader.pending);
-    let (mut batch, mut was_ahead) = (None, false);
+    let mut batch = None;
+    let mut was_ahead = false;
     loop {
         let (next, written) = tokio::join!(reader.next(), write(observer, &mut checkpoint, batch));
         if !written? {
@@ -93,7 +97,8 @@ async fn write(observer: &Observer, checkpoint: &mut Checkpoint, batch: Option<B
     if !same_position(&writer.checkpoint, checkpoint) {
         return Ok(false);
     }
-    (checkpoint.stream_sequence, checkpoint.stored_at_ns) = (batch.last_sequence, batch.last_stored_at_ns);
+    checkpoint.stream_sequence = batch.last_sequence;
+    checkpoint.stored_at_ns = batch.last_stored_at_ns;
     let count = batch.events.len();
     writer.append(&observer.model().kinds, batch.events).await?;
     writer.advance(checkpoint).await?;
@@ -112,7 +117,9 @@ fn report(observer: &Observer, checkpoint: &Checkpoint, behind: u64) {
     observer.update_status(|status| {
         let allowed = if status.state == Freshness::Live { LIVE_BEHIND_MAX } else { 0 };
         status.state = if behind <= allowed { Freshness::Live } else { Freshness::CatchingUp };
-        (status.sequence, status.behind) = (checkpoint.stream_sequence, behind);
-        (status.read_at, status.error) = (Some(Time(clock::now())), None);
+        status.sequence = checkpoint.stream_sequence;
+        status.behind = behind;
+        status.read_at = Some(Time(clock::now()));
+        status.error = None;
     });
 }

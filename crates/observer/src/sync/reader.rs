@@ -119,7 +119,8 @@ impl Reader {
             messages = error.map_or(Ok(next), Err)?;
         }
         self.linger = linger_after(messages.len());
-        let (mut events, mut last) = (Vec::with_capacity(messages.len()), None);
+        let mut events = Vec::with_capacity(messages.len());
+        let mut last = None;
         for message in messages {
             let info = message.info().map_err(|error| anyhow!("a delivery without its sequence: {error}"))?;
             self.delivered += 1;
@@ -128,7 +129,8 @@ impl Reader {
             last = Some((info.stream_sequence, nanos(info.published)));
             let raw = flows::raw_message(&message).normalized(info.published.into());
             let metadata = envelope::peek(&raw).ok().filter(|metadata| metadata.event_type.name != flows::ROUTE_PROBED);
-            let (stream_sequence, stored_at) = (info.stream_sequence, info.published.into());
+            let stream_sequence = info.stream_sequence;
+            let stored_at = info.published.into();
             events.extend(metadata.map(|metadata| Message { stream_sequence, stored_at, metadata, raw }));
         }
         let pending = self.pending;

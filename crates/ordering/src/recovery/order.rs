@@ -105,7 +105,9 @@ impl<'a, W: Work> Order<'a, W> {
             }
         }
         for quiet in quiet {
-            let (at, key, is_parked) = (quiet.missed.place(), &quiet.missed.key, quiet.missed.letter().is_some());
+            let at = quiet.missed.place();
+            let key = &quiet.missed.key;
+            let is_parked = quiet.missed.letter().is_some();
             order.ahead.extend((!is_parked).then(|| (at, key.clone())));
             order.spare.insert(at, Spare { key: key.clone(), flow: quiet.missed.flow, is_parked });
             if let Wait::Doubted(step) | Wait::Behind(step) = quiet.wait {
@@ -320,7 +322,8 @@ impl<'a, W: Work> Order<'a, W> {
     async fn handle_calls(&mut self, before: Place) -> Result<bool, W::Error> {
         let mut is_any = false;
         while let Some(missed) = self.calls.pop_front_if(|missed| missed.place() < before) {
-            let (key, at) = (missed.key.clone(), missed.place());
+            let key = missed.key.clone();
+            let at = missed.place();
             self.keep(Quiet { missed, wait: Wait::None });
             self.drain(&key, (at.0, at.1 + 1), Reach::Doubted, None).await?;
             is_any = true;
@@ -356,7 +359,9 @@ impl<'a, W: Work> Order<'a, W> {
         let barrier = open.map(|(at, _)| if reach > Reach::Likely && at.1 > 0 { (at.0, usize::MAX) } else { *at });
         let before = barrier.map_or(before, |barrier| before.min(barrier));
         let Some(lane) = self.quiet.get_mut(key) else { return Ok(false) };
-        let (mut position, mut unsettled, mut is_any) = (0, Vec::<usize>::new(), false);
+        let mut position = 0;
+        let mut unsettled = Vec::<usize>::new();
+        let mut is_any = false;
         while let Some(quiet) = lane.get(position).filter(|quiet| quiet.missed.place() < before) {
             let obstacle = unsettled.iter().copied().find(|earlier| lane[*earlier].missed.precedes(&quiet.missed));
             match obstacle {
@@ -377,7 +382,8 @@ impl<'a, W: Work> Order<'a, W> {
     /// Runs the deliveries that a step's cause had waited for. Each had committed or had been parked by then, so one that is not
     /// settled now holds back only those that it binds. Returns true if one binds the cause.
     async fn clear_lane(&mut self, cause: &Missed) -> Result<bool, W::Error> {
-        let (steps, open) = (self.steps, self.open.get(cause.key.as_str()));
+        let steps = self.steps;
+        let open = self.open.get(cause.key.as_str());
         let passed = open.into_iter().flat_map(|open| open.range(..((cause.sequence, 0), 0)));
         let mut passed: Vec<Missed> =
             passed.filter_map(|(_, step)| steps[*step].cause.clone()).filter(|it| it.key == cause.key).collect();

@@ -49,7 +49,8 @@ pub(super) async fn plan<W: Work>(
     work: &W,
 ) -> Result<(Vec<Step>, Vec<Quiet>), W::Error> {
     let (mut steps, quiet) = promote(steps, quiet);
-    let (mut placed, mut budget) = (Placed::default(), REHEARSALS_IN_VAIN_MAX);
+    let mut placed = Placed::default();
+    let mut budget = REHEARSALS_IN_VAIN_MAX;
     let timeline = Timeline::of(&steps, &quiet);
     for (state, Saga { own, others, .. }) in sagas(&steps, &quiet) {
         let candidates: Vec<Candidate<'_>> = others.iter().map(|index| timeline.candidate(&quiet[*index])).collect();
@@ -67,9 +68,11 @@ pub(super) async fn plan<W: Work>(
 
     let mut by_rank: Vec<usize> = (0..steps.len()).collect();
     by_rank.sort_by_key(|index| ranks[*index]);
-    let (steps, ranked) = (steps::arrange(steps, &by_rank), inverse(&by_rank));
+    let steps = steps::arrange(steps, &by_rank);
+    let ranked = inverse(&by_rank);
     let order = steps::sort(&steps, placed.pairs.iter().map(|(one, next)| (ranked[*one], ranked[*next])).collect());
-    let (steps, sorted) = (steps::arrange(steps, &order), inverse(&order));
+    let steps = steps::arrange(steps, &order);
+    let sorted = inverse(&order);
 
     let doubts = Doubts::of(&steps);
     let rest = quiet.into_iter().enumerate().filter_map(|(index, missed)| {
@@ -85,7 +88,8 @@ pub(super) async fn plan<W: Work>(
 /// Makes a step of each quiet delivery of a saga that a step outside its state could not have passed. It had committed, so the
 /// search has to find an order in which it publishes nothing.
 fn promote(steps: Vec<Step>, quiet: Vec<Missed>) -> (Vec<Step>, Vec<Missed>) {
-    let (lanes, mut rest) = (steps::by_cause_key(&steps), Vec::new());
+    let lanes = steps::by_cause_key(&steps);
+    let mut rest = Vec::new();
     let mut promoted = vec![Vec::new(); steps.len()];
     for missed in quiet {
         let is_pure = matches!(missed.handler, Handler::Step { is_pure: true, .. });
@@ -140,7 +144,8 @@ impl Placed {
         candidates: &[Candidate<'_>],
         count: usize,
     ) {
-        let (mut chain, mut is_placed) = (Vec::new(), vec![false; others.len()]);
+        let mut chain = Vec::new();
+        let mut is_placed = vec![false; others.len()];
         for slot in slots {
             for &candidate in &slot.quiet {
                 is_placed[candidate] = true;

@@ -117,8 +117,10 @@ pub(super) struct Search<'a, W: Work> {
 
 impl<'a, W: Work> Search<'a, W> {
     pub(super) fn new(work: &'a W, steps: &'a [Step], own: &[usize], candidates: &'a [Candidate<'a>]) -> Self {
-        let (upcoming, pool) = (own.iter().copied().collect(), (0..candidates.len()).collect());
-        let (settled, window) = (Vec::new(), Vec::new());
+        let upcoming = own.iter().copied().collect();
+        let pool = (0..candidates.len()).collect();
+        let settled = Vec::new();
+        let window = Vec::new();
         Self { work, steps, candidates, upcoming, pool, settled, base: None, window, rehearsals: 0 }
     }
 
@@ -143,7 +145,8 @@ impl<'a, W: Work> Search<'a, W> {
             if !self.upcoming.iter().take(position).all(|earlier| self.may_swap(*earlier, step)) {
                 continue;
             }
-            let (before, mut best) = (self.rehearsals, None);
+            let before = self.rehearsals;
+            let mut best = None;
             let limit = before + *budget / 2;
             let is_exact = self.search(step, Rule::Lanes, limit, &mut best).await?
                 || self.search(step, Rule::Parked, limit, &mut best).await?
@@ -214,7 +217,8 @@ impl<'a, W: Work> Search<'a, W> {
 
     /// The changes of a guess, the likeliest first.
     fn changes(&self, guess: &[Slot], step: usize) -> VecDeque<Change> {
-        let (arrived, own) = (self.arrived(step), guess.iter().position(|slot| slot.step == step));
+        let arrived = self.arrived(step);
+        let own = guess.iter().position(|slot| slot.step == step);
         let (placed, unplaced): (Vec<usize>, Vec<usize>) =
             arrived.iter().partition(|candidate| slot_of(guess, **candidate).is_some());
         let mut changes =
@@ -243,7 +247,8 @@ impl<'a, W: Work> Search<'a, W> {
     }
 
     fn apply(&self, change: Change, guess: &[Slot], step: usize, rule: Rule) -> Vec<Slot> {
-        let (own, mut guess) = (guess.iter().position(|slot| slot.step == step).unwrap_or_default(), guess.to_vec());
+        let own = guess.iter().position(|slot| slot.step == step).unwrap_or_default();
+        let mut guess = guess.to_vec();
         let missed = |candidate: usize| self.candidates[candidate].missed;
         match change {
             Change::All { .. } | Change::Named => {
@@ -372,7 +377,8 @@ impl<'a, W: Work> Search<'a, W> {
 
     /// Whether the later of two steps may have committed first.
     fn may_swap(&self, earlier: usize, later: usize) -> bool {
-        let (earlier, later) = (&self.steps[earlier], &self.steps[later]);
+        let earlier = &self.steps[earlier];
+        let later = &self.steps[later];
         let is_bound = earlier.cause.as_ref().zip(later.cause.as_ref()).is_some_and(|(one, next)| one.binds(next));
         later.place() < earlier.published_at && !is_bound && !earlier.shares_event_key(later)
     }

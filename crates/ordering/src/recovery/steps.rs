@@ -51,7 +51,8 @@ pub(super) fn group(lost: Vec<Lost>, missed: Vec<Missed>) -> (Vec<Step>, Vec<Mis
         causes.extend(missed.id.map(|id| ((id, missed.subscriber), index)));
     }
     let mut missed: Vec<Option<Missed>> = missed.into_iter().map(Some).collect();
-    let (mut steps, mut by_cause) = (Vec::<Step>::new(), HashMap::new());
+    let mut steps = Vec::<Step>::new();
+    let mut by_cause = HashMap::new();
     for event in in_outbox_order(lost) {
         let index = *by_cause
             .entry((event.causation_id.unwrap_or(event.occurrence), event.emitter.clone()))
@@ -122,7 +123,8 @@ pub(super) fn by_cause_key(steps: &[Step]) -> HashMap<&str, Vec<(usize, &Missed)
 pub(super) fn sort(steps: &[Step], mut pairs: Vec<(usize, usize)>) -> Vec<usize> {
     pairs.extend(pairs_by_events(steps));
     pairs.extend(pairs_by_causes(steps, |earlier, later| earlier.1.binds(later.1)));
-    let (mut awaited, mut followers) = (vec![0_usize; steps.len()], vec![Vec::new(); steps.len()]);
+    let mut awaited = vec![0_usize; steps.len()];
+    let mut followers = vec![Vec::new(); steps.len()];
     for (earlier, later) in pairs {
         awaited[later] += 1;
         followers[earlier].push(later);

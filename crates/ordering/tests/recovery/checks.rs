@@ -19,7 +19,9 @@ impl<'a> Checks<'a> {
         let standby = history.standby.as_ref().expect("the standby has stopped");
         let entity = |(sequence, _): Delivery| history.event(sequence).entity;
         let is_stored = |event: &Event| history.stream.contains(event);
-        let (mut unknowable, mut has_gap, mut cut_short) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
+        let mut unknowable = BTreeSet::new();
+        let mut has_gap = BTreeSet::new();
+        let mut cut_short = BTreeSet::new();
         for (delivery, events) in &history.primary.commits[standby.commits.len()..] {
             // The stream lacks all events of a transaction, and has one of a later transaction.
             if events.iter().any(is_stored) {
@@ -52,7 +54,8 @@ impl<'a> Checks<'a> {
 
     /// A delivery is redone with its events. If it had not committed, it must not change those of one that had.
     pub(crate) fn before_commit(&self, now: &Database, delivery: Delivery, published: &[Event]) -> Result<(), String> {
-        let (primary, event) = (&self.history.primary, self.history.event(delivery.0));
+        let primary = &self.history.primary;
+        let event = self.history.event(delivery.0);
         let before = primary.published_by(delivery);
         if !self.is_knowable(delivery) {
             return Ok(());

@@ -64,7 +64,8 @@ impl Database {
 
     /// How a delivery would be kept, if a dead letter is in its way. The claim of a dead letter ignores the key's queue.
     pub(crate) fn obstacle(&self, delivery: Delivery, key: &str) -> Option<Kept> {
-        let ((sequence, subscriber), is_letter) = (delivery, self.letters.contains_key(&delivery));
+        let (sequence, subscriber) = delivery;
+        let is_letter = self.letters.contains_key(&delivery);
         let earlier = || self.letters.range(..(sequence, "")).filter(|(_, letter)| letter.key == key);
         let is_bound = |other| other == subscriber || [other, subscriber].iter().all(|it| self.key_order.includes(it));
         if !is_letter && earlier().any(|(_, letter)| letter.kept == Kept::Holding) {

@@ -67,16 +67,20 @@ impl Promoted<'_> {
     }
 
     fn survey(&self) -> (Vec<Lost>, Vec<Missed>) {
-        let (State { database, held, .. }, history) = (&*self.state(), self.history);
+        let State { database, held, .. } = &*self.state();
+        let history = self.history;
         let floor = history.lanes.first().map_or(u64::MAX, |(sequence, _)| sequence - 1);
         let is_concluded = |delivery| database.published_by(delivery).is_some() || held.contains(&delivery);
-        let (mut lost, mut missed) = (Vec::new(), Vec::new());
+        let mut lost = Vec::new();
+        let mut missed = Vec::new();
         for (sequence, event) in (1..).zip(&history.stream) {
-            let (id, key) = (event.id, || event.key.clone());
+            let id = event.id;
+            let key = || event.key.clone();
             if let Some((cause, subscriber)) = event.cause
                 && !(1..).zip(&history.stream).any(|(at, it)| it.id == cause && is_concluded((at, subscriber)))
             {
-                let (causation_id, emitter) = (Some(cause), subscriber.to_owned());
+                let causation_id = Some(cause);
+                let emitter = subscriber.to_owned();
                 // Half of the histories are those of a release whose events have no positions.
                 let position =
                     (0..).zip(&history.committed).find(|(_, it)| **it == id && history.seed % 2 == 1).map(|it| it.0);
@@ -94,8 +98,11 @@ impl Promoted<'_> {
                     None if sequence > floor => Standing::Open,
                     None => Standing::Acknowledged,
                 };
-                let (handler, keeps_key_order) = (event.handler(subscriber), database.key_order.includes(subscriber));
-                let (id, flow, key) = (Some(id), Some(event.flow()), key());
+                let handler = event.handler(subscriber);
+                let keeps_key_order = database.key_order.includes(subscriber);
+                let id = Some(id);
+                let flow = Some(event.flow());
+                let key = key();
                 Missed {
                     sequence,
                     subscriber,
@@ -130,7 +137,8 @@ impl Promoted<'_> {
 
     /// Commits a delivery if it publishes the events at `sequences`, or nothing if there are none.
     fn handle(&self, missed: &Missed, sequences: &[u64]) -> Result<Result<(), String>, Stop> {
-        let (database, event) = (&mut self.begin()?.database, self.history.event(missed.sequence));
+        let database = &mut self.begin()?.database;
+        let event = self.history.event(missed.sequence);
         let (_, published) = database.run(delivery(missed), event, None);
         let outcome = match database.obstacle(delivery(missed), &missed.key) {
             Some(_) => Err("waits for a dead letter".to_owned()),

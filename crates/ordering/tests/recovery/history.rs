@@ -143,7 +143,9 @@ impl History {
     }
 
     fn store(&mut self, event: Event) {
-        let (sequence, entity, design) = (self.stream.len() as u64 + 1, event.entity, event.design);
+        let sequence = self.stream.len() as u64 + 1;
+        let entity = event.entity;
+        let design = event.design;
         self.trace(format_args!("{sequence}: {:?} of {} ({design:?})", event.kind, event.key));
         for subscriber in event.subscribers() {
             self.lanes.push((sequence, subscriber));

@@ -27,7 +27,8 @@ fn seeds() -> Range<u64> {
 
 #[test]
 fn order_holds_and_every_event_is_settled_under_any_schedule() {
-    let (seeds, threads) = (seeds(), std::thread::available_parallelism().map_or(1, usize::from));
+    let seeds = seeds();
+    let threads = std::thread::available_parallelism().map_or(1, usize::from);
     let is_traced = seeds.end == seeds.start + 1;
     let first_failure = |thread| {
         let mut own = seeds.clone().skip(thread).step_by(threads);

@@ -151,12 +151,15 @@ fn faults(rng: &mut Rng, rates: Rates) -> Vec<(Millis, Step)> {
         let length = rng.u64(100..6_000);
         // Without the pauses, order rests on old deliveries arriving within the time that replicas allow.
         let reset = if rates.late == 0 { Step::Reset } else { Step::Rewind };
-        let (pause, disconnect, outage) = (Step::Pause(length), Step::Disconnect(length), Step::LoseDatabase(length));
+        let pause = Step::Pause(length);
+        let disconnect = Step::Disconnect(length);
+        let outage = Step::LoseDatabase(length);
         let all =
             [Step::Join, Step::Kill, Step::Stop, pause, disconnect, outage, Step::Rewind, reset, Step::DeleteMessage];
         all[rng.usize(..all.len())]
     };
-    let (mut steps, mut at) = (Vec::new(), SHARED_AT);
+    let mut steps = Vec::new();
+    let mut at = SHARED_AT;
     for _ in 0..rng.usize(..10) {
         // Every second fault falls into the recovery from the last one.
         at = if rng.bool() { (at + rng.u64(..1_500)).min(CALM_AT - 1) } else { rng.u64(CREATED_AT + 1..CALM_AT) };

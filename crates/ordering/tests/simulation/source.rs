@@ -47,7 +47,8 @@ fn is_on(subject: &str, stored: &Stored) -> bool {
 
 impl Client {
     pub(crate) fn report_now(&self) -> Report {
-        let (broker, mut rng) = (self.broker.borrow(), self.rng.borrow_mut());
+        let broker = self.broker.borrow();
+        let mut rng = self.rng.borrow_mut();
         if rng.u8(..100) < self.outdated { broker.history[rng.usize(..broker.history.len())] } else { broker.report() }
     }
 

@@ -158,7 +158,8 @@ impl World {
     }
 
     fn turn(&mut self, index: usize, replica: &mut Replica) {
-        let (millis, now) = (self.now, self.instant());
+        let millis = self.now;
+        let now = self.instant();
         let turn = replica.turn(|| self.client(), millis, now);
         if let Some(announcement) = turn.announcement.filter(|_| replica.pull.is_some()) {
             self.announce(index, announcement);

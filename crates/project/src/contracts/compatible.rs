@@ -103,7 +103,8 @@ fn narrowed(schema: &Value, need: &Value) -> Value {
 
 fn of_identity<'a>(earlier: &'a Value, later: &'a Value) -> impl Iterator<Item = String> + 'a {
     EVENT.into_iter().filter_map(move |name| {
-        let (before, after) = (&earlier["x-event"][name], &later["x-event"][name]);
+        let before = &earlier["x-event"][name];
+        let after = &later["x-event"][name];
         (before != after).then(|| format!("x-event.{name} was {before} and is {after}"))
     })
 }

@@ -116,7 +116,8 @@ impl ContractFolder {
         self.hashes.insert(name.to_owned(), as_released.cloned().unwrap_or_else(|| hash(clean(bytes).as_bytes())));
         match place(name) {
             Some(Place::Schema(event, major, revision)) => {
-                let (event, schema) = (event.to_owned(), read_schema(files, &format!("schemas/{name}"))?);
+                let event = event.to_owned();
+                let schema = read_schema(files, &format!("schemas/{name}"))?;
                 self.schemas.push(SchemaFile { event, major, revision, name: name.to_owned(), schema });
             }
             Some(Place::Sample(event, major)) => {
@@ -171,7 +172,8 @@ impl ContractFolder {
 /// Parses a path below `schemas`.
 pub fn place(name: &str) -> Option<Place<'_>> {
     let mut parts = name.split('/');
-    let (event, major) = (parts.next()?, number(parts.next()?, "v", "")?);
+    let event = parts.next()?;
+    let major = number(parts.next()?, "v", "")?;
     event.split_once('.').filter(|(domain, event)| envelope::is_token(domain) && envelope::is_token(event))?;
     match (parts.next()?, parts.next(), parts.next()) {
         ("samples", Some(sample), None) if sample.ends_with(".json") => Some(Place::Sample(event, major)),

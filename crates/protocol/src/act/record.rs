@@ -177,7 +177,8 @@ mod tests {
 
     #[test]
     fn the_stored_format_is_frozen() {
-        let (event, key) = ("trips.trip_expired".to_owned(), "T-1".to_owned());
+        let event = "trips.trip_expired".to_owned();
+        let key = "T-1".to_owned();
         let event_id = Uuid::from_u128(7);
         let due_at = DUE.parse().unwrap();
         let of_event = format!(r#""mesh.event":"{event}","mesh.key":"{key}","mesh.event_id":"{ID}""#);

@@ -97,7 +97,8 @@ mod tests {
 
     #[test]
     fn a_dead_letter_must_match_every_given_field() {
-        let (flow, event_id) = (Some(Uuid::from_u128(1)), Uuid::from_u128(2));
+        let flow = Some(Uuid::from_u128(1));
+        let event_id = Uuid::from_u128(2);
         let dead_letter = Candidate {
             id: 17,
             subscriber: "charge",

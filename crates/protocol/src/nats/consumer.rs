@@ -91,7 +91,8 @@ fn ack_wait_violation(config: &Config) -> Option<Violation> {
 
 /// Whether a filter with wildcards matches a subject, or every subject that another filter matches.
 pub fn covers(filter: &str, subject: &str) -> bool {
-    let (mut parts, mut tokens) = (filter.split('.').peekable(), subject.split('.'));
+    let mut parts = filter.split('.').peekable();
+    let mut tokens = subject.split('.');
     while let Some(part) = parts.next() {
         match (part, tokens.next()) {
             // `>` is a wildcard only as the last token.

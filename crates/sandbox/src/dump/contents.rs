@@ -94,7 +94,8 @@ pub(super) fn extensions(sql: &str) -> impl Iterator<Item = (&str, &str)> {
 
 /// The server's errors in the verbose log of `pg_restore`, which names an entry before its first error.
 pub(super) fn errors(log: &str) -> Vec<Failed> {
-    let (mut failed, mut entry) = (Vec::new(), "the start");
+    let mut failed = Vec::new();
+    let mut entry = "the start";
     for line in log.lines().filter_map(|line| line.strip_prefix("pg_restore: ")) {
         if let Some((number, _)) = line.strip_prefix("from TOC entry ").and_then(|rest| rest.split_once(';')) {
             entry = number;
@@ -137,7 +138,8 @@ mod tests {
                     4; 2620 3 TRIGGER public price book shop\n5; 0 0 TABLE ATTACH public far shop";
         let error =
             |number| format!("pg_restore: from TOC entry {number}; 0 0 ANY\npg_restore: error: failed: ERROR:  no\n");
-        let (contents, failed) = (Contents::of(list), errors(&String::from_iter((1..=5).map(error))));
+        let contents = Contents::of(list);
+        let failed = errors(&String::from_iter((1..=5).map(error)));
         let price = Some("public.price".to_owned());
         assert_eq!(
             Vec::from_iter(failed.iter().map(|it| contents.table_of(it))),
@@ -158,8 +160,8 @@ mod tests {
     fn only_the_kind_of_an_entry_decides_its_stage_whatever_its_name_is() {
         let kinds = ["SCHEMA ", "EXTENSION ", "ACL ", "POLICY "].into_iter().chain(LEFT_OUT);
         for name in kinds {
-            let (table, policy) =
-                (format!("7; 1259 9 TABLE public {name} a b"), format!("8; 3256 1 POLICY a {name} b"));
+            let table = format!("7; 1259 9 TABLE public {name} a b");
+            let policy = format!("8; 3256 1 POLICY a {name} b");
             let list =
                 format!("; {table}\n{table}\n9; 1417 2 SERVER - {name} b\n{policy}\n3; 2615 4 SCHEMA - mesh b\n");
             let contents = Contents::of(&list);

@@ -91,7 +91,9 @@ fn literal(text: &str) -> String {
 
 /// The words of each statement, without their quotes. Commas, comments and the commands of psql are left out.
 fn statements(sql: &str) -> Vec<Vec<String>> {
-    let (mut all, mut words, mut rest) = (Vec::new(), Vec::new(), sql.chars().peekable());
+    let mut all = Vec::new();
+    let mut words = Vec::new();
+    let mut rest = sql.chars().peekable();
     while let Some(first) = rest.next() {
         match first {
             ';' => all.push(std::mem::take(&mut words)),

@@ -26,13 +26,15 @@ pub(crate) struct Template {
 
 impl Template {
     pub(super) async fn restore(archive: &Archive<'_>, name: &str) -> anyhow::Result<Self> {
-        let (postgres, database) = (archive.postgres, archive.database().await?);
+        let postgres = archive.postgres;
+        let database = archive.database().await?;
         let roles = roles_of(&database, archive.dump.service());
         let mut template = Self { name: name.to_owned(), roles, settings: Vec::new(), not_restored: Vec::new() };
         template.create(postgres, &database.text_options).await?;
         template.create_roles(postgres).await?;
         if database.publishers.len() > 1 {
-            let (all, serving) = (database.publishers.join(", "), &template.roles.serving);
+            let all = database.publishers.join(", ");
+            let serving = &template.roles.serving;
             let what = format!("which of the roles {all} has served the flow (here it is {serving})");
             template
                 .not_restored
@@ -46,7 +48,9 @@ impl Template {
 
     /// Creates the database for one run.
     pub(crate) async fn copy(&self, postgres: &Postgres, database: &str) -> anyhow::Result<()> {
-        let (name, owner, serving) = (&self.name, identifier(&self.roles.owner), identifier(&self.roles.serving));
+        let name = &self.name;
+        let owner = identifier(&self.roles.owner);
+        let serving = identifier(&self.roles.serving);
         postgres
             .execute(&format!("create database {database} template {name} owner {owner} strategy file_copy"))
             .await?;
@@ -80,7 +84,8 @@ impl Template {
     }
 
     async fn create_roles(&self, postgres: &Postgres) -> anyhow::Result<()> {
-        let (owner, serving) = (identifier(&self.roles.owner), identifier(&self.roles.serving));
+        let owner = identifier(&self.roles.owner);
+        let serving = identifier(&self.roles.serving);
         postgres.create_role_database(&self.roles.owner, &self.name).await?;
         postgres.execute(&format!("alter database {} owner to {owner}", self.name)).await?;
         if serving == owner {

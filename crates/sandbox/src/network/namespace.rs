@@ -54,7 +54,8 @@ impl Namespace {
     }
 
     async fn start(has_own_users: bool) -> anyhow::Result<Self> {
-        let (unshare, nsenter) = (on_path("unshare")?, on_path("nsenter")?);
+        let unshare = on_path("unshare")?;
+        let nsenter = on_path("nsenter")?;
         let sockets = sagamesh_testkit::scratch::dir("network")?;
         let control = sockets.path().join(CONTROL);
         // The services keep their user, so their files keep their owner.

@@ -75,7 +75,8 @@ impl<'a> Bench<'a> {
         let mut status = Live::default();
         status.show(format_args!("tables that the flows use: {}", used.values().flatten().count()));
         let mesh = servers.open().await?;
-        let (mut stores, mut services) = (BTreeMap::new(), Services::new());
+        let mut stores = BTreeMap::new();
+        let mut services = Services::new();
         for (service, tables) in used {
             let description = mesh.services().get(service).cloned().flatten();
             let description =

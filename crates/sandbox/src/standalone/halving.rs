@@ -17,7 +17,8 @@ pub(super) async fn needed(
     if count == 0 || (count <= FEW && suffices(&needed, count).await?) {
         return Ok(needed);
     }
-    let (mut from, mut run) = (0, 1);
+    let mut from = 0;
+    let mut run = 1;
     while from < count && needed.len() <= most {
         let mut end = count.min(from + run);
         if suffices(&needed, end).await? {

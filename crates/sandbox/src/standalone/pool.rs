@@ -35,7 +35,9 @@ impl Pool {
     /// Copies the table's rows. The caller empties the table.
     pub(super) async fn fill(db: &mut PgConnection, table: Table) -> sqlx::Result<Self> {
         let mut pool = Self { table, count: 0, chosen: Choice::default(), placed: Choice::default() };
-        let (name, columns, rows) = (pool.name(), pool.table.column_list(), pool.table.own_rows());
+        let name = pool.name();
+        let columns = pool.table.column_list();
+        let rows = pool.table.own_rows();
         let fill = format!(
             r#"create unlogged table {name} as select row_number() over () - 1 as "mesh.n", {columns} from {rows};
                create index on {name} ("mesh.n"); analyze {name} ("mesh.n")"#
@@ -53,8 +55,10 @@ impl Pool {
     /// The statements that make the table hold the chosen rows. A long run of rows is not copied anew: the writes of the last
     /// experiment are undone instead.
     pub(super) fn place(&mut self) -> String {
-        let (pool, rows) = (self.name(), self.table.own_rows());
-        let (placed, chosen) = (self.placed.condition(), self.chosen.condition());
+        let pool = self.name();
+        let rows = self.table.own_rows();
+        let placed = self.placed.condition();
+        let chosen = self.chosen.condition();
         let statements = match (self.placed.from, self.chosen.from) {
             (Some(old), Some(new)) => {
                 let single = listed(self.placed.rows.union(&self.chosen.rows));
@@ -97,7 +101,8 @@ impl Pool {
     }
 
     fn insert(&self, source: &str) -> String {
-        let (table, columns) = (&self.table.qualified, self.table.column_list());
+        let table = &self.table.qualified;
+        let columns = self.table.column_list();
         // A row that a capture has as it was found may be there already.
         let conflict = if self.placed.from.is_some() && self.table.has_key() { "on conflict do nothing" } else { "" };
         format!("insert into {table} ({columns}) overriding system value select {columns} from {source} p {conflict};")
@@ -153,7 +158,9 @@ impl Pool {
 
     /// The digest and the content of each chosen row.
     pub(super) async fn chosen_rows(&self, db: &mut PgConnection) -> anyhow::Result<Vec<(String, Json)>> {
-        let (digest, pool, chosen) = (self.digest(), self.name(), self.chosen.condition());
+        let digest = self.digest();
+        let pool = self.name();
+        let chosen = self.chosen.condition();
         let select = format!(
             r#"select {digest}, (mesh.row_as_json(p.*, $1) - 'mesh.n')::text from {pool} p where {chosen} order by "mesh.n""#
         );

@@ -78,7 +78,8 @@ async fn choose_needed_before(bench: &mut Bench<'_>, rows: &BTreeSet<String>) ->
 
 /// Returns whether the rows that the flows' values lead to are enough.
 async fn choose_related(bench: &mut Bench<'_>, flows: &[Flow]) -> anyhow::Result<bool> {
-    let (mut values, mut seen) = (values_of(flows), BTreeSet::new());
+    let mut values = values_of(flows);
+    let mut seen = BTreeSet::new();
     for _ in 0..=JOINS_MAX {
         bench.show("looking for the rows that share values with the flows");
         values.retain(|value| !value.contains('\0') && seen.insert(value.clone()));
@@ -132,7 +133,9 @@ async fn choose_whole_tables(bench: &mut Bench<'_>, flows: &[Flow]) -> anyhow::R
 /// Leaves only the needed rows of a whole table chosen, besides those that were chosen singly. Returns them, or more than `most`.
 async fn reduce_table(bench: &mut Bench<'_>, flows: &[Flow], index: usize, most: usize) -> anyhow::Result<Vec<RowId>> {
     let pool = bench.pools().remove(index);
-    let (single, count, table) = (pool.chosen.rows.clone(), usize::try_from(pool.count)?, pool.table.name.clone());
+    let single = pool.chosen.rows.clone();
+    let count = usize::try_from(pool.count)?;
+    let table = pool.table.name.clone();
     let numbers = |positions: &[usize]| Vec::from_iter(positions.iter().map(|position| *position as i64));
     let suffices = async |kept: &[usize], from: usize| {
         bench.show(format_args!("narrowing down {table}, at row {from} of {count}"));

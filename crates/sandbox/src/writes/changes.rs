@@ -44,7 +44,9 @@ pub(super) fn written_row(
     before: Option<&Json>,
     after: Option<&Json>,
 ) -> Option<WrittenRow> {
-    let (mut key, mut values, mut former) = (Map::new(), Map::new(), Map::new());
+    let mut key = Map::new();
+    let mut values = Map::new();
+    let mut former = Map::new();
     for column in table.columns.iter() {
         let name = &column.name;
         let [old, new] = [before, after].map(|row| Some(state::from_json(row?.get(name)?)));

@@ -81,7 +81,8 @@ pub(super) fn among(own: &[ContractFolder], mut others: Vec<ContractFolder>, rol
 pub(super) fn missed_versions(folder: &ContractFolder, versions: &Versions) -> Vec<Finding> {
     let mut findings = Vec::new();
     for (stored, _) in versions.iter().filter(|(_, version)| version.status == Status::Stored) {
-        let (event, major) = (stored.qualified_name(), stored.major);
+        let event = stored.qualified_name();
+        let major = stored.major;
         if folder.catalogue.event(&event).is_some() {
             continue;
         }
@@ -161,7 +162,8 @@ fn keys(folder: &ContractFolder) -> Vec<Finding> {
         folder.events().into_iter().filter_map(|(event, major)| folder.newest(event, major)).collect();
     let mut findings = Vec::new();
     for (older, newer) in newest.iter().zip(newest.iter().skip(1)).filter(|(older, newer)| older.event == newer.event) {
-        let (before, now) = (&older.schema["x-event"]["key"], &newer.schema["x-event"]["key"]);
+        let before = &older.schema["x-event"]["key"];
+        let now = &newer.schema["x-event"]["key"];
         if before != now {
             let detail = format!(
                 "its key is {now}, that of v{} is {before}: a consumer of both sees two orders; keep the key, or make it \
@@ -218,7 +220,8 @@ fn declared(folder: &ContractFolder) -> Vec<Finding> {
     let mut findings = Vec::new();
     let mut named = BTreeSet::new();
     for event in folder.catalogue.services.iter().flat_map(|entry| &entry.events) {
-        let (name, major) = (event.event_type.qualified_name(), event.event_type.major);
+        let name = event.event_type.qualified_name();
+        let major = event.event_type.major;
         match folder.newest(&name, major) {
             None => findings.push(Finding::error(
                 "no-schema",

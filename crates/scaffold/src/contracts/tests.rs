@@ -254,7 +254,8 @@ fn needs_are_checked_against_schema_samples_and_headers() {
 /// A consumer-only team keeps a catalogue and needs, and also passes its publishers' folder.
 #[test]
 fn a_consumer_only_folder_is_checked_with_its_publishers_folder() {
-    let (publisher, consumer) = (Contracts::new(), tempfile::tempdir().unwrap());
+    let publisher = Contracts::new();
+    let consumer = tempfile::tempdir().unwrap();
     let entry = json!({
         "service": "labels", "facts": [],
         "reactions": [{ "subscriber": "print", "on": EVENT, "majors": [1], "emits": [] }],
@@ -367,8 +368,9 @@ type Place<'a> = (&'a str, &'a dyn Fn(&Value) -> Value);
 #[test]
 fn revisions_are_compared_inside_lists_maps_and_unions() {
     let variant = |kind: &str, field: &Value| json!({ "type": "object", "required": ["kind"], "properties": { "kind": { "const": kind }, "it": field } });
-    let (bare, date, time) =
-        (json!({ "type": "object" }), json!({ "format": "date" }), json!({ "format": "date-time" }));
+    let bare = json!({ "type": "object" });
+    let date = json!({ "format": "date" });
+    let time = json!({ "format": "date-time" });
     let with = |field: &Value| json!({ "type": "object", "properties": { "due": field } });
     let places: [Place<'_>; 4] = [
         ("body[]", &|inner| json!({ "type": "array", "items": inner })),

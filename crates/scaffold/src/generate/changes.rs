@@ -128,8 +128,8 @@ impl Changes {
         for (path, text) in &self.edited {
             fs::write(path, text).with_context(|| format!("cannot write {}", path.display()))?;
         }
-        let (created, edited) =
-            (self.created.keys().map(relative).collect(), self.edited.keys().map(relative).collect());
+        let created = self.created.keys().map(relative).collect();
+        let edited = self.edited.keys().map(relative).collect();
         Ok(Report { root: self.root, created, edited, synced: None, next: self.next })
     }
 }

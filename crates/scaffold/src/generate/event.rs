@@ -33,8 +33,10 @@ pub(super) struct NewEvent {
 impl NewEvent {
     pub(super) fn changes(&self, project: &Project) -> anyhow::Result<Changes> {
         let Self { name, service, .. } = self;
-        let (mut changes, camel) = (Changes::new(&project.root), name.camel());
-        let (other, key) = (self.other_schema(project)?, self.key.as_deref());
+        let mut changes = Changes::new(&project.root);
+        let camel = name.camel();
+        let other = self.other_schema(project)?;
+        let key = self.key.as_deref();
         if let Some(code) = Code::of(project, service)? {
             return code.add_event(&mut changes, name, &other, key).map(|()| changes);
         }
@@ -116,7 +118,8 @@ pub(super) fn add_module(
     name: &Name,
     code: String,
 ) -> anyhow::Result<PathBuf> {
-    let (module, camel) = (name.snake(), name.camel());
+    let module = name.snake();
+    let camel = name.camel();
     if exports(project, &camel)? {
         return Err(Failure::usage(format!("{EVENTS} has a `{camel}` already: choose another name")));
     }

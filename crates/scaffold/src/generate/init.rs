@@ -68,9 +68,11 @@ pub struct Init {
 
 /// Creates a project in the working directory, when `new service` runs outside one.
 pub(super) fn around(service: &NewService) -> anyhow::Result<Changes> {
-    let (here, NewService { name, mesh, no_database, .. }) = (Path::new("."), service.clone());
+    let here = Path::new(".");
+    let NewService { name, mesh, no_database, .. } = service.clone();
     let Some(language) = service.language(None)? else {
-        let (folder, language) = (here.to_owned(), Some(LanguageFlag::Rust));
+        let folder = here.to_owned();
+        let language = Some(LanguageFlag::Rust);
         return Init { folder, language, mesh, service: Some(name), no_database, no_sync: false }.changes();
     };
     let (mut changes, _) = empty_project(&here.canonicalize()?)?;
@@ -80,7 +82,8 @@ pub(super) fn around(service: &NewService) -> anyhow::Result<Changes> {
 
 /// Adds the files that a project has in any language. Returns its name too.
 fn empty_project(root: &Path) -> anyhow::Result<(Changes, String)> {
-    let (mut changes, name) = (Changes::new(root), project_name(root)?);
+    let mut changes = Changes::new(root);
+    let name = project_name(root)?;
     refuse_existing(GENERATED.map(|generated| root.join(generated)))?;
     changes.create(project::FILE, fill(template!("project/mesh.toml.in"), &[("project", &name)]));
     super::ignored::in_project(&mut changes)?;
@@ -118,7 +121,8 @@ impl Init {
             return serde_json::from_str(template!("travel/described.json")).context("cannot read the example");
         };
         let mut service = ServiceDescription::default();
-        (service.service, service.database) = (name.snake().to_owned(), !self.no_database);
+        service.service = name.snake().to_owned();
+        service.database = !self.no_database;
         if self.no_database {
             service.buckets = ["inbox", "dead"].map(|bucket| format!("{bucket}_{}", name.snake())).into();
         }
@@ -126,7 +130,8 @@ impl Init {
     }
 
     fn changes(&self) -> anyhow::Result<Changes> {
-        let (folder, language) = (&self.folder, self.language.unwrap_or(LanguageFlag::Rust).library(self.no_database)?);
+        let folder = &self.folder;
+        let language = self.language.unwrap_or(LanguageFlag::Rust).library(self.no_database)?;
         let (mut changes, project) = empty_project(&folder.canonicalize().or_else(|_| std::path::absolute(folder))?)?;
         let first = self.service.as_ref().map_or("trips", Name::snake);
         let (services, parts, test) = match language {

@@ -33,7 +33,8 @@ pub(crate) fn types(
     before: &[ContractFiles],
     after: &[ContractFiles],
 ) -> anyhow::Result<Vec<PathBuf>> {
-    let (before, after) = (versions::of(before)?, versions::consumable(after)?);
+    let before = versions::of(before)?;
+    let after = versions::consumable(after)?;
     let mut refresh = Refresh { project, before, after, changes: Changes::new(&project.root) };
     for service in project.library_services() {
         for path in Plan::new(&project.root).files_below(&project.contracts.join("needs").join(&service.name))? {

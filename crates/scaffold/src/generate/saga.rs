@@ -47,7 +47,9 @@ pub(super) struct NewSaga {
 impl NewSaga {
     pub(super) fn changes(&self, project: &Project) -> anyhow::Result<Changes> {
         let Self { name, service, .. } = self;
-        let (mut changes, module, camel) = (Changes::new(&project.root), name.snake(), name.camel());
+        let mut changes = Changes::new(&project.root);
+        let module = name.snake();
+        let camel = name.camel();
         if !project.service(service)?.database {
             return Err(Failure::usage(format!("{service} has no database for a saga's state: name another service")));
         }
@@ -64,7 +66,8 @@ impl NewSaga {
         let main = source_file::of_service(project, service)?;
         let consumed = sources.iter().map(|source| source.consumed(&mut changes, project));
         let consumed = consumed.collect::<anyhow::Result<Vec<_>>>()?;
-        let (start, (parts, failures)) = (&consumed[0], consumed[1..].split_at(self.join.len()));
+        let start = &consumed[0];
+        let (parts, failures) = consumed[1..].split_at(self.join.len());
         let key = Key::like(&start.schema, None);
         let own = ["Expired", "Completed", "Cancelled"].map(|ending| format!("{camel}{ending}"));
         for event in own.into_iter().chain(parts.iter().map(|part| self.revoked(part))) {
@@ -84,7 +87,8 @@ impl NewSaga {
 
     /// Finds the events of `--on`, `--join` and `--cancel-on`, in that order.
     fn sources(&self, project: &Project) -> anyhow::Result<Vec<Source>> {
-        let (mut sources, mut seen) = (Vec::new(), HashSet::new());
+        let mut sources = Vec::new();
+        let mut seen = HashSet::new();
         let mut names = HashSet::new();
         for on in [&self.on].into_iter().chain(&self.join).chain(&self.cancel_on) {
             let here = Source { on: on.trim().to_owned(), from: Vec::new(), key: None, step: None };
@@ -115,8 +119,9 @@ impl NewSaga {
             let filled = |event: &Consumed| {
                 let mut sample = sample::of(&event.schema);
                 sample[key_of(event)] = sample::of(&start.schema)[key_of(start)].take();
-                let (snake, revoked, sample) =
-                    (event.camel.to_snake_case(), self.revoked(event), string_literal(&sample));
+                let snake = event.camel.to_snake_case();
+                let revoked = self.revoked(event);
+                let sample = string_literal(&sample);
                 let step = event.step.as_ref().map(|name| format!("\n        name = {name:?},")).unwrap_or_default();
                 let template = fill(template, &[("step_name", &step)]);
                 fill(&template, &[("Part", &event.camel), ("part", &snake), ("Revoked", &revoked), ("sample", &sample)])

@@ -107,7 +107,8 @@ impl NewService {
     }
 
     pub(super) fn changes(&self, project: &Project) -> anyhow::Result<Changes> {
-        let (name, language) = (self.name.snake(), self.language(Some(project))?);
+        let name = self.name.snake();
+        let language = self.language(Some(project))?;
         if project.service(name).is_ok() {
             return Err(Failure::usage(format!("{FILE} has a service `{name}` already: choose another name")));
         }
@@ -146,7 +147,8 @@ impl NewService {
         project: &Project,
         language: Language,
     ) -> anyhow::Result<()> {
-        let (name, joins) = (self.name.snake(), joins_root(project, language));
+        let name = self.name.snake();
+        let joins = joins_root(project, language);
         // Cargo takes every folder of `services/` for a package.
         let directory = if joins { PathBuf::new() } else { Path::new("apps").join(name) };
         let package = Package { language, directory: &directory };
@@ -197,7 +199,8 @@ fn check_workspace(changes: &Changes, project: &Project, service: &str) -> anyho
     let path = project.root.join("Cargo.toml");
     let manifest: toml::Table = toml::from_str(&source_file::plain(&changes.text(&path)?))?;
     let setting = |name: &str| manifest.get("workspace").and_then(|workspace| workspace.get(name));
-    let (mut missing, mut omitted) = (Vec::new(), Vec::new());
+    let mut missing = Vec::new();
+    let mut omitted = Vec::new();
     let members = setting("members").and_then(toml::Value::as_array).into_iter().flatten();
     let member = format!("services/{service}");
     if !members.filter_map(toml::Value::as_str).any(|listed| listed == "services/*" || listed == member) {

@@ -64,7 +64,9 @@ impl NewSubscriber {
     pub(super) fn changes(&self, project: &Project) -> anyhow::Result<Changes> {
         let Self { name, service, .. } = self;
         let mut changes = Changes::new(&project.root);
-        let (module, camel, kebab) = (name.snake(), name.camel(), name.kebab());
+        let module = name.snake();
+        let camel = name.camel();
+        let kebab = name.kebab();
         let entries = project.catalogue()?.services.into_iter().filter(|entry| entry.service == *service);
         if entries.flat_map(|entry| entry.reactions).any(|reaction| reaction.subscriber == kebab) {
             return Err(Failure::usage(format!("{service} has a subscriber `{kebab}` already: choose another name")));
@@ -81,7 +83,8 @@ impl NewSubscriber {
         }
 
         let package = main.ancestors().find(|folder| folder.join("Cargo.toml").is_file()).unwrap_or(&project.root);
-        let (table, database) = (format!("{module}_log"), project.service(service)?.database);
+        let table = format!("{module}_log");
+        let database = project.service(service)?.database;
         let (import, event) = consumed.import();
         let values = [
             ("import", &*import),

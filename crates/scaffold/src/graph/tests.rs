@@ -126,7 +126,9 @@ fn a_recurring_cycle_is_no_error_and_hides_no_loop_beside_it() {
 
 #[test]
 fn a_flow_may_end_with_its_entry_or_with_a_later_request() {
-    let (begun, ended, recurring) = ("plans.begun", "plans.ended", sagamesh_contracts::catalogue::Reaction::RECURRING);
+    let begun = "plans.begun";
+    let ended = "plans.ended";
+    let recurring = sagamesh_contracts::catalogue::Reaction::RECURRING;
     for (bound, end) in [(3, begun), (3, ended), (recurring, ended)] {
         let mut plans = catalogue(vec![json!({
             "service": "plans",
@@ -280,7 +282,9 @@ fn a_flow_that_its_services_cannot_complete_is_found() {
 
 #[test]
 fn a_step_may_be_completed_through_a_scheduled_event_and_names_only_declared_ones() {
-    let (held, expired, released) = ("rooms.held", "rooms.expired", "rooms.released");
+    let held = "rooms.held";
+    let expired = "rooms.expired";
+    let released = "rooms.released";
     let by_subscriber = (json!([held]), vec![on("wait", held, &[expired]), on("release", expired, &[released])]);
     let by_request = (json!([held, expired]), vec![on("release", expired, &[released])]);
     for (requested, reactions) in [by_subscriber, by_request] {

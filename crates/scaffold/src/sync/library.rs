@@ -86,7 +86,8 @@ fn all_or_errors(
     project: &Project,
     answers: BTreeMap<&str, anyhow::Result<Described>>,
 ) -> anyhow::Result<Vec<Described>> {
-    let (mut described, mut errors) = (Vec::new(), BTreeMap::new());
+    let mut described = Vec::new();
+    let mut errors = BTreeMap::new();
     for (service, answer) in answers {
         match answer {
             Ok(answer) => described.push(answer),
@@ -99,7 +100,8 @@ fn all_or_errors(
 }
 
 fn stale_types(project: &Project, known: &[ServiceDescription]) -> anyhow::Result<BTreeMap<PathBuf, String>> {
-    let (files, mut stale) = (Plan::new(&project.root), BTreeMap::new());
+    let files = Plan::new(&project.root);
+    let mut stale = BTreeMap::new();
     for (path, text) in types::modules(&files, project, known)? {
         if !files.has_text(&path, &text)? {
             stale.insert(path, text);
@@ -130,7 +132,8 @@ async fn ask_package<'a>(
 
 async fn ask(service: &Service, folder: &ContractFolder) -> anyhow::Result<Described> {
     let written = run(service).await.with_context(|| format!("`describe` of {} failed", service.name))?;
-    let (files, file) = (Plan::new(&service.directory), service.subscribers.clone().unwrap_or_default());
+    let files = Plan::new(&service.directory);
+    let file = service.subscribers.clone().unwrap_or_default();
     files.check_generated(&file)?;
     let declared = clean(&files.bytes(&file)?.unwrap_or_default()).parse().unwrap_or_default();
     description::parse(service, &written, &Earlier { folder, declared })

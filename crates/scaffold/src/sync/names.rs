@@ -62,8 +62,8 @@ fn mistake(
         let is_unknown = of_domain().next().is_some() && !known.contains(name);
         is_unknown.then(|| (name.clone(), format!("there is no event `{name}`: {}", advice(name, of_domain()))))
     };
-    let (versions, events) =
-        (types().map(ToString::to_string).collect(), types().map(EventType::qualified_name).collect());
+    let versions = types().map(ToString::to_string).collect();
+    let events = types().map(EventType::qualified_name).collect();
     let steps = || declared.flows.iter().flat_map(|flow| &flow.steps);
     let ends = declared.flows.iter().flat_map(|flow| std::iter::once(&flow.entry).chain(&flow.terminal));
     let of_steps = steps().flat_map(|step| std::iter::once(&step.after).chain(&step.given).chain(&step.expect));

@@ -35,7 +35,8 @@ pub(super) fn plan(
         None => project.service(name).is_ok_and(|service| service.database),
     };
     for entry in entries.iter().filter(|entry| is_listed(&entry.service)) {
-        let (name, path) = (&entry.service, consumer_path(project, &entry.service));
+        let name = &entry.service;
+        let path = consumer_path(project, &entry.service);
         consumer(plan, project, entry, is_described(name))?;
         notes.extend(order(plan, path.clone(), has_database(name))?);
         if let Some(mistake) = plan.config(&path)?.and_then(|it| key_order_mistake(&it, entry, has_database(name))) {
@@ -109,20 +110,23 @@ fn key_order_mistake(config: &Config, entry: &ServiceEntry, has_database: bool) 
     if let Some(unreadable) = protocol::nats::consumer(config).into_iter().find(|it| it.why.contains(KEY_ORDER)) {
         return Some(unreadable.why);
     }
-    let (order, service) = (KeyOrder::of(config), &entry.service);
+    let order = KeyOrder::of(config);
+    let service = &entry.service;
     if order.is_across_subscribers && !has_database {
         return Some(format!("{KEY_ORDER} needs a database, and {service} has none: remove it from the metadata"));
     }
     let subscribers = || entry.reactions.iter().map(|reaction| reaction.subscriber.as_str());
     let unknown = order.except.iter().find(|name| subscribers().all(|known| known != name.as_str()))?;
-    let (name, advice) = (unknown.escape_debug(), advice(unknown, subscribers()));
+    let name = unknown.escape_debug();
+    let advice = advice(unknown, subscribers());
     Some(format!("{KEY_ORDER_EXCEPT} names `{name}`, which is no subscriber of {service}: {advice}"))
 }
 
 /// Updates a consumer's filters from the catalogue, and keeps every other setting of an existing file. A new file does
 /// not say where the consumer starts, so that `streams apply` asks for that if the stream has older events for it.
 fn consumer(plan: &mut Plan, project: &Project, entry: &ServiceEntry, is_described: bool) -> anyhow::Result<()> {
-    let (name, path) = (&entry.service, consumer_path(project, &entry.service));
+    let name = &entry.service;
+    let path = consumer_path(project, &entry.service);
     let filters = permissions::filters(entry);
     match plan.config(&path)? {
         Some(_) if !is_described => Ok(()),

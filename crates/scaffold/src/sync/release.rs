@@ -75,7 +75,8 @@ fn refuse(project: &Project, files: ContractFiles, findings: Vec<Finding>) -> an
         return Ok(());
     }
     let subjects: Vec<String> = findings.iter().map(|finding| finding.subject.clone()).collect();
-    let (root, lock) = (project.contracts.join("schemas"), ContractFolder::of(&files)?.locked);
+    let root = project.contracts.join("schemas");
+    let lock = ContractFolder::of(&files)?.locked;
     let mut findings = waiver::apply(findings, &[files], clock::now())?;
     findings.retain(|finding| finding.is_error() && subjects.contains(&finding.subject));
     let mut lines: Vec<String> = Vec::new();

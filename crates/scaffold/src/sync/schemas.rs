@@ -93,9 +93,11 @@ pub(super) fn lock(
     services: &[ServiceDescription],
     entries: &[ServiceEntry],
 ) -> anyhow::Result<Vec<String>> {
-    let (root, (files, contracts)) = (project.contracts.join("schemas"), plan.schemas(project)?);
+    let root = project.contracts.join("schemas");
+    let (files, contracts) = plan.schemas(project)?;
     let obstacles = obstacles::of(&files, &contracts)?;
-    let (mut lock, mut warnings) = (contracts.locked.clone(), Vec::new());
+    let mut lock = contracts.locked.clone();
+    let mut warnings = Vec::new();
     for event_type in services.iter().flat_map(|service| &service.events).map(|event| &event.entry.event_type) {
         let event = event_type.qualified_name();
         let own = Vec::from_iter(obstacles.iter().filter(|it| Path::new(&it.subject).starts_with(folder(event_type))));
@@ -116,7 +118,8 @@ pub(super) fn lock(
             } else {
                 String::new()
             };
-            let (file, problem) = (&first.subject, &first.detail);
+            let file = &first.subject;
+            let problem = &first.detail;
             warnings.push(format!("warning: `meshctl check` refuses {file}: {problem}{more}{remedy}"));
         }
     }
@@ -291,7 +294,8 @@ fn first_sample(
     }
     let body = accepted.cloned().unwrap_or_else(|| sample::of(&event.schema));
     if let Some(problem) = sample::problem(&event.schema, &body) {
-        let (event_type, first) = (&event.entry.event_type, first.display());
+        let event_type = &event.entry.event_type;
+        let first = first.display();
         anyhow::bail!(
             "no sample of {event_type} can be made from its schema ({problem}): write a valid body into {first}"
         );

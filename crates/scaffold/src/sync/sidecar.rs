@@ -47,14 +47,19 @@ pub(super) fn describe(name: &str, declared: Subscribers, events: Vec<EventDescr
     let names =
         |events: &[EventType]| Vec::from_iter(events.iter().map(EventType::qualified_name).collect::<BTreeSet<_>>());
     let mut service = ServiceDescription::default();
-    (service.events, service.personal) = (events, declared.personal().cloned().collect());
-    (service.service, service.database, service.flows) = (name.to_owned(), true, declared.flows);
+    service.events = events;
+    service.personal = declared.personal().cloned().collect();
+    service.service = name.to_owned();
+    service.database = true;
+    service.flows = declared.flows;
     service.roles = declared.roles;
     service.crons = declared.crons.into_iter().map(|cron| cron.name).collect();
     for subscriber in declared.subscribers {
         let mut described = SubscriberDescription::default();
-        (described.name, described.consumes) = (subscriber.name, subscriber.event.to_string());
-        (described.lifts, described.at_most_per_key) = (subscriber.older_majors, subscriber.at_most_per_key);
+        described.name = subscriber.name;
+        described.consumes = subscriber.event.to_string();
+        described.lifts = subscriber.older_majors;
+        described.at_most_per_key = subscriber.at_most_per_key;
         described.publishes = Some(names(&subscriber.publishes));
         if let Some(step) = subscriber.step {
             described.saga = Some(step.saga);
@@ -126,7 +131,8 @@ pub(super) fn plan(
             let keywords = schema.as_object_mut().with_context(|| format!("the schema of {name} is no JSON object"))?;
             // Validators of web frameworks refuse keywords and dialects that they do not know.
             keywords.retain(|keyword, _| !["$id", "$schema"].contains(&keyword.as_str()) && !keyword.starts_with("x-"));
-            (schema["title"], schema["$comment"]) = (json!(event_type.name.to_upper_camel_case()), json!(MARK));
+            schema["title"] = json!(event_type.name.to_upper_camel_case());
+            schema["$comment"] = json!(MARK);
             let path = schema_path(file, &event_type);
             unused.remove(&path);
             plan.set_json(path, &schema)?;

@@ -108,8 +108,12 @@ fn a_check_names_the_files_and_writes_none() {
 #[test]
 fn hand_edited_settings_are_kept() {
     let mut travel = Travel::synced();
-    let (consumer, need) = ("nats/consumers/trips.json", "contracts/needs/trips/flights.flight_refused.v1.schema.json");
-    travel.edit(consumer, |config| (config["ack_wait"], config["deliver_policy"]) = (json!(5), json!("new")));
+    let consumer = "nats/consumers/trips.json";
+    let need = "contracts/needs/trips/flights.flight_refused.v1.schema.json";
+    travel.edit(consumer, |config| {
+        config["ack_wait"] = json!(5);
+        config["deliver_policy"] = json!("new");
+    });
     travel.write(need, r#"{ "type": "object" }"#);
     travel.write("contracts/personal.json", r#"{ "fields": ["passport"] }"#);
     travel.write("helm/values/trips.yaml", "replicaCount: 7\n");
@@ -239,7 +243,9 @@ fn hand_written_entries_stay_and_get_their_consumer_and_user() {
     // Code that predates `publishes![]` declares neither events nor operations, and has never declared a flow.
     fs::remove_file(travel.folder.path().join("contracts/flows.lock.json")).unwrap();
     let trips = &mut travel.code[1];
-    (trips["events"], trips["actions"], trips["flows"]) = (json!([]), json!([]), json!([]));
+    trips["events"] = json!([]);
+    trips["actions"] = json!([]);
+    trips["flows"] = json!([]);
     trips["subscribers"][0]["publishes"] = Value::Null;
     let changed =
         ["contracts/asyncapi.json", "contracts/handlers.lock.json", "nats/consumers/audit.json", "nats/users.json"];
@@ -286,7 +292,8 @@ fn a_service_publishes_its_own_events_only() {
 #[test]
 fn the_output_of_nats_consumer_info_keeps_its_settings_and_follows_the_code() {
     let mut travel = Travel::synced();
-    let (consumer, stream) = ("nats/consumers/flights.json", "nats/stream.json");
+    let consumer = "nats/consumers/flights.json";
+    let stream = "nats/stream.json";
     travel.edit(consumer, |file| *file = json!({ "name": "flights", "config": file.take(), "num_pending": 0 }));
     assert_eq!(travel.sync().unwrap(), [""; 0]);
 

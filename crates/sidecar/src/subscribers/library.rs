@@ -234,7 +234,8 @@ pub(super) fn requests(file: &File) -> Result<BTreeMap<String, Requests>, Locate
 }
 
 pub(super) fn cron((key, table): (&Spanned<String>, &CronTable)) -> Result<Cron, Located> {
-    let (schedule, time_zone) = (table.schedule.get_ref(), table.time_zone.as_deref().unwrap_or("UTC"));
+    let schedule = table.schedule.get_ref();
+    let time_zone = table.time_zone.as_deref().unwrap_or("UTC");
     sagamesh::remote::check_schedule(schedule, time_zone).map_err(|problem| (table.schedule.span(), problem))?;
     Ok(Cron {
         name: name(key)?,

@@ -102,7 +102,8 @@ impl HealthCheck for OfLibrary {
             {
                 Ok(response) => response,
                 Err(error) if error.is_connect() => {
-                    let (address, error) = (address(&self.url), anyhow!(error.without_url()));
+                    let address = address(&self.url);
+                    let error = anyhow!(error.without_url());
                     return Condition::Down(format!(
                         "the program does not listen on {address}: {}",
                         error.root_cause()
@@ -171,7 +172,8 @@ mod tests {
     async fn a_library_that_refuses_the_signature_cannot_work() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap()).parse().unwrap();
-        let (client, version) = (direct().build().unwrap(), Mutex::new(LibraryVersion::NoAnswer));
+        let client = direct().build().unwrap();
+        let version = Mutex::new(LibraryVersion::NoAnswer);
         let check = OfLibrary { client, url, signer: None, body: String::new(), version, pool: Mutex::default() };
         let refusing = async {
             let (mut connection, _) = listener.accept().await.unwrap();

@@ -46,7 +46,8 @@ fn npm(node: &Path) -> Command {
 /// # Errors
 /// [`Error::Unavailable`] when there is no `npm`, or a package cannot be had.
 pub async fn node_packages(manifest: &str, lock: &str) -> Result<PathBuf> {
-    let (manifest, lock) = (manifest.to_owned(), lock.to_owned());
+    let manifest = manifest.to_owned();
+    let lock = lock.to_owned();
     blocking(move || {
         let mut hasher = DefaultHasher::new();
         (&manifest, &lock).hash(&mut hasher);

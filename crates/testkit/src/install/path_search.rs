@@ -160,7 +160,8 @@ pub(super) mod tests {
     #[test]
     fn skips_an_old_program_and_reports_why() {
         let dir = tempfile::tempdir().unwrap();
-        let (old, new) = (dir.path().join("old"), dir.path().join("new"));
+        let old = dir.path().join("old");
+        let new = dir.path().join("new");
         write_program(&old, "nats-server: v2.9.25");
         write_program(&new, "nats-server: v2.15.1");
         let oldest = Version::new(2, 14, 0);

@@ -12,7 +12,8 @@ const KEYRING: &str = "/usr/share/keyrings/debian-archive-keyring.gpg";
 /// Unpacks a package and its libraries under `root`, and writes the launcher `root/program`.
 pub(super) fn unpack(codename: &str, package: &str, program: &str, root: &Path) -> Result<(), String> {
     let state = tempfile::tempdir().map_err(|error| format!("no directory for the download: {error}"))?;
-    let (state, source) = (state.path(), format!("deb [signed-by={KEYRING}] {} {codename} main\n", mirror()?));
+    let state = state.path();
+    let source = format!("deb [signed-by={KEYRING}] {} {codename} main\n", mirror()?);
     fs::write(state.join("sources.list"), source)
         .and_then(|()| fs::write(state.join("status"), ""))
         .and_then(|()| fs::create_dir(state.join("lists")))

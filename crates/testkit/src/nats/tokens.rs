@@ -50,7 +50,8 @@ impl Operator {
         let key = |name: &str, make: fn() -> KeyPair| seed(&directory.join("signer").join(name), make);
         let account = key("account.nk", KeyPair::new_account)?;
         let section = options.settings.get(accounts::SECTION).unwrap_or(&Value::Null);
-        let (mut exports, mut importers) = (Vec::new(), BTreeMap::new());
+        let mut exports = Vec::new();
+        let mut importers = BTreeMap::new();
         for (name, declared) in section.as_object().into_iter().flatten() {
             if accounts::hub(section) == Some(name) {
                 exports = accounts::exports(declared);
@@ -59,7 +60,8 @@ impl Operator {
                 importers.insert(name.clone(), (pair, accounts::imports(declared, &account.public_key())));
             }
         }
-        let (own, system) = (key("own.nk", KeyPair::new_operator)?, key("system.nk", KeyPair::new_account)?);
+        let own = key("own.nk", KeyPair::new_operator)?;
+        let system = key("system.nk", KeyPair::new_account)?;
         Ok(Operator { own, account, system, exports, importers })
     }
 
@@ -125,7 +127,8 @@ impl Operator {
             everybody["limits"][storage] = json!(-1);
         }
         everybody["exports"] = json!(self.exports);
-        let (account, of_system) = (self.account.public_key(), self.system.public_key());
+        let account = self.account.public_key();
+        let of_system = self.system.public_key();
         let mut tokens = json!({
             &account: sign(&self.own, &account, "everybody", &everybody)?,
             &of_system: sign(&self.own, &of_system, "system", &system)?,

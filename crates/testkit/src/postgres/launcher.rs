@@ -74,7 +74,8 @@ impl Launcher {
         let clock = options.adjustable_clock.then(|| AdjustableClock::new(home.path().join("clock"))).transpose()?;
         let port = Port::given_or_reserved(options.port)?;
         let mut launcher = Launcher { programs, account, options, port, socket, disk, clock, home, tls: None };
-        let (account, mutual_tls) = (launcher.account.as_ref(), launcher.options.mutual_tls);
+        let account = launcher.account.as_ref();
+        let mutual_tls = launcher.options.mutual_tls;
         data::prepare(&launcher.data(), &launcher.programs, account, mutual_tls)?;
         launcher.tls = mutual_tls.then(|| data::certificates(&tls, account)).transpose()?;
         Ok(launcher)

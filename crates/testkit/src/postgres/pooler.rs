@@ -47,7 +47,8 @@ impl Pooler {
 
     async fn run(program: &install::Tool, postgres: &Postgres, role: &str, mode: &str) -> Result<Pooler> {
         let server = postgres.address();
-        let (port, home) = (Port::reserve()?, scratch::dir("pgbouncer")?);
+        let port = Port::reserve()?;
+        let home = scratch::dir("pgbouncer")?;
         let users = home.path().join("users");
         let settings = format!(
             "[databases]\n* = host={} port={}\n[pgbouncer]\nlisten_addr = 127.0.0.1\nlisten_port = {}\nunix_socket_dir =\n\

@@ -125,7 +125,9 @@ impl Postgres {
 }
 
 async fn replace_data(launcher: &Launcher, with: &std::path::Path) -> Result<()> {
-    let (from, to, account) = (with.to_owned(), launcher.data(), launcher.account.clone());
+    let from = with.to_owned();
+    let to = launcher.data();
+    let account = launcher.account.clone();
     install::blocking(move || {
         let replaced = fs::remove_dir_all(&to).and_then(|()| data::copy(&from, &to, account.as_ref()));
         replaced.map_err(Error::io(format!("replace the data directory {}", to.display())))

@@ -67,7 +67,8 @@ pub(super) fn children(parent: u32) -> Vec<u32> {
 
 /// Whether every thread of a process has stopped: the signal reaches one of them first, and the others go on for a moment.
 pub(super) fn is_stopped(pid: u32) -> bool {
-    let (pid, mut system) = (sysinfo::Pid::from_u32(pid), System::new());
+    let pid = sysinfo::Pid::from_u32(pid);
+    let mut system = System::new();
     let with_threads = ProcessRefreshKind::nothing().with_tasks();
     system.refresh_processes_specifics(ProcessesToUpdate::Some(&[pid]), true, with_threads);
     // Only Linux lists the threads.

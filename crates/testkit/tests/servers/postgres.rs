@@ -23,7 +23,8 @@ async fn a_server_is_durable_unless_asked_otherwise_and_recovers_from_a_kill() {
     assert_eq!(setting(&mut connection, "dynamic_shared_memory_type").await, "mmap");
     sqlx::raw_sql("create table kept (n int); insert into kept values (7)").execute(&mut connection).await.unwrap();
 
-    let (pid, url) = (postgres.pid(), postgres.url("postgres"));
+    let pid = postgres.pid();
+    let url = postgres.url("postgres");
     postgres.kill9().await;
     assert!(sqlx::query("select 1").execute(&mut connection).await.is_err(), "the session outlived the server");
     postgres.restart().await.unwrap();
@@ -199,7 +200,8 @@ async fn a_replica_that_is_left_behind_lacks_the_next_commit() {
     let postgres = Postgres::start(PostgresOptions::new().without_fsync()).await.unwrap();
     let superuser = || async { PgConnection::connect(&postgres.url("postgres")).await.unwrap() };
     postgres.execute("create table note as select 'kept' as text").await.unwrap();
-    let (replica, mut primary) = (postgres.replica().await.unwrap(), superuser().await);
+    let replica = postgres.replica().await.unwrap();
+    let mut primary = superuser().await;
     postgres.leave_behind(&replica).await.unwrap();
     sqlx::query("insert into note values ('lost')").execute(&mut primary).await.unwrap();
 

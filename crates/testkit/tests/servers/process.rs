@@ -177,7 +177,8 @@ fn run_victim(test: &str, end: &str) -> (std::process::Child, Vec<u32>, Vec<Path
         .stdout(Stdio::piped())
         .spawn()
         .unwrap();
-    let (mut pids, mut directories) = (Vec::new(), Vec::new());
+    let mut pids = Vec::new();
+    let mut directories = Vec::new();
     for line in BufReader::new(victim.stdout.take().unwrap()).lines() {
         let line = line.unwrap();
         let words: Vec<&str> = line.split(' ').collect();

@@ -14,7 +14,8 @@ const EXAMPLE: &str = env!("CARGO_MANIFEST_DIR");
 /// Some of the marketplace's services, in a folder of their own, with a link to its captures. The events of the other services come
 /// from a capture.
 pub(crate) fn project_of(services: &[(&str, &str)], bug: &str) -> Project {
-    let (contracts, nats) = (format!("{EXAMPLE}/contracts"), format!("{EXAMPLE}/nats"));
+    let contracts = format!("{EXAMPLE}/contracts");
+    let nats = format!("{EXAMPLE}/nats");
     let mut text = format!("[project]\nname = \"marketplace\"\ncontracts = {contracts:?}\nnats = {nats:?}\n");
     for (name, program) in services {
         text += &format!("[services.{name}]\ncommand = [{program:?}]\nmigrate = [{program:?}, \"migrate\"]\n");
@@ -49,7 +50,8 @@ async fn listed_results_reach_the_compensation_and_a_failing_call_names_what_sta
     let unreached = ["checkout/order-on-cancellation-requested", "checkout/order-on-part-refused"];
     assert_eq!(report["subscribers_not_reached"], json!(unreached));
 
-    let (flow, endings) = (&report["flows"][0], report["flows"][0]["endings"].as_array().unwrap());
+    let flow = &report["flows"][0];
+    let endings = report["flows"][0]["endings"].as_array().unwrap();
     let names = Vec::from_iter(endings.iter().map(|it| it["ending"].as_str().unwrap()));
     assert_eq!(names, ["OrderCancelled", "OrderCancelled, while a call keeps failing", "OrderCompleted"]);
     assert_eq!(flow["orders"], endings.iter().map(|it| it["orders"].as_u64().unwrap()).sum::<u64>());

@@ -27,7 +27,8 @@ async fn the_tools_name_the_open_part_and_its_orders_replay() {
 /// The declined payout has the other three reversed.
 async fn one_of_three_reversals_is_a_dead_letter(market: &Market) -> String {
     let order = market.order(&["ada", "bob", "frozen", "closed"]).await;
-    let (show, part) = (format!("flows show {order}"), format!("2 of 3 answered, open: {order}/frozen"));
+    let show = format!("flows show {order}");
+    let part = format!("2 of 3 answered, open: {order}/frozen");
     let open = ["PayoutReversed of payouts", &part, "the bank declined to debit frozen"];
     // The checkout cancels the order while the payouts are reversed, so either may come first.
     market.until_shown(&show, &[&open[..], &["OrderCancelled, not finished"]].concat()).await;
@@ -41,7 +42,8 @@ async fn one_of_three_reversals_is_a_dead_letter(market: &Market) -> String {
 
 async fn one_of_three_payouts_is_retried(market: &Market) -> String {
     let order = market.order(&["ada", "bob", "offline"]).await;
-    let (show, part) = (format!("flows show {order}"), format!("2 of 3 answered, open: {order}/offline"));
+    let show = format!("flows show {order}");
+    let part = format!("2 of 3 answered, open: {order}/offline");
     let open = ["PayoutSent or PayoutDeclined of payouts", &part, "503 Service Unavailable"];
     // The checkout is rightly named too, until it has handled the two payouts that were sent.
     let names_only_payouts =

@@ -38,7 +38,8 @@ async fn a_join_that_a_release_left_half_finished_completes_with_its_last_part()
     for archive in archives("joins.tar.gz") {
         let postgres = Postgres::start(PostgresOptions::new().without_fsync()).await?;
         postgres.create_role_database(SERVICE, SERVICE).await?;
-        let (url, dump) = (postgres.url_for(SERVICE, SERVICE), read(&archive, "checkout.sql"));
+        let url = postgres.url_for(SERVICE, SERVICE);
+        let dump = read(&archive, "checkout.sql");
         sqlx::raw_sql(AssertSqlSafe(dump)).execute(&mut PgConnection::connect(&url).await?).await?;
         let service = Service::new(SERVICE, "test", sqlx::migrate::Migrator::DEFAULT).saga::<Order>();
         testing::migrate(&service, &url).await?;

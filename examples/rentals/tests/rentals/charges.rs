@@ -37,8 +37,8 @@ impl World {
     }
 
     async fn with_consumers(edit: fn(String) -> String) -> Self {
-        let (nats, declared) =
-            (Nats::start(NatsOptions::new()).await.unwrap(), sagamesh_testkit::scratch::dir("nats").unwrap());
+        let nats = Nats::start(NatsOptions::new()).await.unwrap();
+        let declared = sagamesh_testkit::scratch::dir("nats").unwrap();
         let example = Path::new(env!("CARGO_MANIFEST_DIR"));
         fs::create_dir(declared.path().join("consumers")).unwrap();
         fs::copy(example.join("../../nats/stream.json"), declared.path().join("stream.json")).unwrap();
@@ -47,10 +47,12 @@ impl World {
             fs::write(declared.path().join(file), edit(consumer)).unwrap();
         }
         nats.apply(declared.path()).await.unwrap();
-        let (of_bookings, of_cards) = (migrated("bookings", BOOKINGS).await, migrated("cards", CARDS).await);
+        let of_bookings = migrated("bookings", BOOKINGS).await;
+        let of_cards = migrated("cards", CARDS).await;
         let address = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
         let program = program("bookings", BOOKINGS, &of_bookings, &nats).env("MESH_LISTEN", address.to_string());
-        let (application, url) = (ChildProcess::spawn(program).unwrap(), format!("http://{address}"));
+        let application = ChildProcess::spawn(program).unwrap();
+        let url = format!("http://{address}");
         let ready = wait::until("the application", PATIENCE, || async {
             let response =
                 http::client().get(format!("{url}/readyz")).send().await.and_then(reqwest::Response::error_for_status);
@@ -67,7 +69,8 @@ impl World {
 
     /// Waits until every event is handled, and compares the gateway's records with the application's.
     async fn check(self) {
-        let (bookings, cards) = (self.of_bookings.pool(), self.of_cards.pool());
+        let bookings = self.of_bookings.pool();
+        let cards = self.of_cards.pool();
         until_count(bookings, "select count(*) from booking where state = 'pending'", 0).await;
         let all: Vec<(Uuid, i32, String)> =
             sqlx::query_as("select id, cents, state from booking").fetch_all(bookings).await.unwrap();
@@ -145,7 +148,8 @@ async fn a_kill_at_any_step_leaves_one_charge_or_none_and_a_refund_if_cancelled(
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_cancellation_that_overtakes_the_charge_is_refunded_once_across_kills_in_both_calls() {
     let unordered = |consumer: String| consumer.replace("across_replicas", "within_replica");
-    let (world, booking) = (World::with_consumers(unordered).await, Uuid::from_u128(1));
+    let world = World::with_consumers(unordered).await;
+    let booking = Uuid::from_u128(1);
     let cards = world.cards("");
     world.bookings.book(booking, HELD).await;
     world.gateway.until(booking, |account| account.charges.len() == 1).await;
@@ -160,7 +164,8 @@ async fn a_cancellation_that_overtakes_the_charge_is_refunded_once_across_kills_
     cards.kill9().await;
 
     world.gateway.release_refund(booking);
-    let (_cards, gateway) = (world.cards(""), world.gateway.clone());
+    let _cards = world.cards("");
+    let gateway = world.gateway.clone();
     world.check().await;
     let account = gateway.account(booking);
     assert!(account.refunds.len() == 1 && account.requests >= 4, "{account:?}");

@@ -94,7 +94,8 @@ async fn charge(
     let request = gateway.with(booking, |account| {
         account.requests += 1;
         if (cents, account.requests) == (HELD, 1) {
-            (account.is_held, account.holds_refund) = (true, true);
+            account.is_held = true;
+            account.holds_refund = true;
         }
         if cents != DECLINED && (cents, account.requests) != (FAILING, 1) {
             note(&mut account.charges, &headers);

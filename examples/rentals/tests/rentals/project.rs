@@ -60,7 +60,8 @@ async fn the_tools_see_every_service_and_the_one_in_python_survives_kills() {
         );
     }
 
-    let (file, requests) = (dev.home.path().join("flow.jsonl"), gateway.account(waiting).requests);
+    let file = dev.home.path().join("flow.jsonl");
+    let requests = gateway.account(waiting).requests;
     dev.expect(0, &format!("capture {waiting} --output {}", file.display())).await;
     dev.expect(0, &format!("replay {} --no-build --service cards --service receipts", file.display())).await;
     dev.expect(0, &format!("explore {0} --races --no-build --output {0}.failed", file.display())).await;

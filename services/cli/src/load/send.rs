@@ -103,7 +103,9 @@ async fn send_all(shop: Shop, goods: Goods, mix: Mix, pace: Pace, done: Arc<Done
         }
         due += pace.every;
         let Ok(permit) = Arc::clone(&permits).acquire_owned().await else { break };
-        let (shop, goods, done) = (shop.clone(), Arc::clone(&goods), Arc::clone(&done));
+        let shop = shop.clone();
+        let goods = Arc::clone(&goods);
+        let done = Arc::clone(&done);
         tokio::spawn(async move {
             match place(&shop, &goods, number, kind, &done).await {
                 Ok(sent) => done.sent.lock().unwrap_or_else(PoisonError::into_inner).push(sent),

@@ -19,7 +19,8 @@ async fn served() -> (TestDatabase, TestBed, Caller) {
 }
 
 async fn read(response: Response, status: StatusCode) -> Value {
-    let (got, text) = (response.status(), response.text().await.unwrap());
+    let got = response.status();
+    let text = response.text().await.unwrap();
     assert_eq!(got, status, "{text}");
     serde_json::from_str(&text).unwrap()
 }
@@ -142,7 +143,8 @@ async fn a_list_is_paged_in_sku_order() {
     for sku in ["pot", "cup", "Fan"] {
         put(&caller, sku, 1, StatusCode::CREATED).await;
     }
-    let (mut seen, mut cursor) = (Vec::new(), String::new());
+    let mut seen = Vec::new();
+    let mut cursor = String::new();
     loop {
         let page = get(&caller, &format!("/stock?limit=2{cursor}"), StatusCode::OK).await;
         seen.extend(page["items"].as_array().unwrap().iter().map(|stock| stock["sku"].as_str().unwrap().to_owned()));

@@ -102,7 +102,8 @@ async fn after(events: &[RawMessage]) -> (TestDatabase, TestBed) {
 
 #[tokio::test]
 async fn every_subscriber_conforms() {
-    let (created_first, paid_first) = (async || after(&[created()]).await, async || after(&[paid()]).await);
+    let created_first = async || after(&[created()]).await;
+    let paid_first = async || after(&[paid()]).await;
     let reserved = async || after(&[created(), paid()]).await;
     // One batch with an order that is already paid and several new ones.
     let others = (1..=3).map(|n| created_with(Uuid::from_u128(n), &[("cup", 1)]));

@@ -59,7 +59,8 @@ fn the_table_in_the_docs_is_the_code() {
 
 /// The event ids of the mails that are sent when these inputs are handled successfully, in order.
 fn sent(arrivals: &[Heard]) -> Vec<Uuid> {
-    let (mut known, mut sent) = (Recipient::default(), Vec::new());
+    let mut known = Recipient::default();
+    let mut sent = Vec::new();
     for input in arrivals {
         match on(known.clone(), input.clone()) {
             Decision::Remember(next) | Decision::Hold(next) => known = next,

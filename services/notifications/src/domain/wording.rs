@@ -54,7 +54,8 @@ fn because(reason: &CancelReason) -> &'static str {
 
 /// Formats an amount with as many decimals as its scale: `19.99 EUR`, `500 JPY`.
 fn amount_text(amount: Money) -> String {
-    let (sign, scale) = (if amount.minor < 0 { "-" } else { "" }, usize::from(amount.scale));
+    let sign = if amount.minor < 0 { "-" } else { "" };
+    let scale = usize::from(amount.scale);
     let digits = format!("{:0>width$}", amount.minor.unsigned_abs(), width = scale + 1);
     let (major, minor) = digits.split_at(digits.len() - scale);
     let point = if scale == 0 { "" } else { "." };

@@ -93,7 +93,8 @@ impl Server {
 
     async fn connect(&self) -> Result<AsyncSmtpConnection, Error> {
         let from_the_start = if let Tls::Wrapper(tls) = &self.tls { Some(tls.clone()) } else { None };
-        let (address, limit) = ((self.host.clone(), self.port), Some(self.step));
+        let address = (self.host.clone(), self.port);
+        let limit = Some(self.step);
         let mut connection =
             AsyncSmtpConnection::connect_tokio1(address, limit, &self.hello, from_the_start, None).await?;
         match &self.tls {

@@ -41,7 +41,8 @@ fn cancelled() -> OrderCancelled {
 }
 
 fn refunded() -> RefundIssued {
-    let (payment_id, refund_id) = (Uuid::from_u128(2), Uuid::from_u128(3));
+    let payment_id = Uuid::from_u128(2);
+    let refund_id = Uuid::from_u128(3);
     let reason = RefundReason::InventoryFailed;
     RefundIssued { order_id: ORDER, payment_id, refund_id, amount: money(), reason }
 }
@@ -58,7 +59,8 @@ fn id(event: Uuid) -> String {
 
 #[tokio::test]
 async fn each_event_sends_one_mail_however_often_it_is_delivered() {
-    let (world, smtp) = (World::start().await, Smtp::start().await.unwrap());
+    let world = World::start().await;
+    let smtp = Smtp::start().await.unwrap();
     let running = world.run(&smtp).await;
     for copy in ["a", "b"] {
         world.publish(&created(), CREATED, copy).await;
@@ -83,7 +85,8 @@ async fn each_event_sends_one_mail_however_often_it_is_delivered() {
 
 #[tokio::test]
 async fn a_mail_is_held_back_until_order_created_arrives() {
-    let (world, smtp) = (World::start().await, Smtp::start().await.unwrap());
+    let world = World::start().await;
+    let smtp = Smtp::start().await.unwrap();
     let running = world.run(&smtp).await;
     world.publish(&confirmed(), CONFIRMED, "a").await;
     world.until_acknowledged().await;
@@ -115,7 +118,8 @@ async fn a_sent_held_back_mail_is_not_resent_when_recording_it_fails() {
 
 /// The server delays its reply to the first mail; `meanwhile` starts before that reply.
 async fn second_of_two_held_back_mails_is_refused(meanwhile: impl AsyncFnOnce(&World, &Smtp)) {
-    let (world, smtp) = (World::start().await, Smtp::start().await.unwrap());
+    let world = World::start().await;
+    let smtp = Smtp::start().await.unwrap();
     let running = world.run(&smtp).await;
     world.publish(&cancelled(), CANCELLED, "a").await;
     world.publish(&refunded(), REFUNDED, "a").await;
@@ -146,7 +150,8 @@ async fn second_of_two_held_back_mails_is_refused(meanwhile: impl AsyncFnOnce(&W
 
 #[tokio::test]
 async fn a_mail_server_outage_uses_no_attempt_and_loses_no_mail() {
-    let (world, smtp) = (World::start().await, Smtp::start().await.unwrap());
+    let world = World::start().await;
+    let smtp = Smtp::start().await.unwrap();
     let running = world.run(&smtp).await;
     world.publish(&created(), CREATED, "a").await;
     world.until_acknowledged().await;
@@ -169,7 +174,8 @@ async fn a_mail_server_outage_uses_no_attempt_and_loses_no_mail() {
 /// Each attempt may have delivered the mail, so a server that never answers must not receive it endlessly.
 #[tokio::test]
 async fn an_unanswered_mail_is_resent_and_its_attempts_are_counted() {
-    let (world, smtp) = (World::start().await, Smtp::start().await.unwrap());
+    let world = World::start().await;
+    let smtp = Smtp::start().await.unwrap();
     let running = world.run(&smtp).await;
     world.publish(&created(), CREATED, "a").await;
     world.until_acknowledged().await;
@@ -193,7 +199,8 @@ async fn an_unanswered_mail_is_resent_and_its_attempts_are_counted() {
 
 #[tokio::test]
 async fn a_permanent_refusal_is_dead_lettered_and_a_temporary_one_retried() {
-    let (world, smtp) = (World::start().await, Smtp::start().await.unwrap());
+    let world = World::start().await;
+    let smtp = Smtp::start().await.unwrap();
     let running = world.run(&smtp).await;
     world.publish(&created(), CREATED, "a").await;
     world.until_acknowledged().await;

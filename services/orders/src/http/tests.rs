@@ -32,7 +32,8 @@ fn draft() -> Value {
 }
 
 async fn read(response: Response, status: StatusCode) -> Value {
-    let (got, text) = (response.status(), response.text().await.unwrap());
+    let got = response.status();
+    let text = response.text().await.unwrap();
     assert_eq!(got, status, "{text}");
     serde_json::from_str(&text).unwrap()
 }
@@ -118,7 +119,8 @@ async fn a_repeated_key_places_one_order() {
     assert!(!first.headers().contains_key("idempotency-replayed"));
     let second = send(draft()).await.unwrap();
     assert_eq!(second.headers()["idempotency-replayed"], "true");
-    let (first, second) = (read(first, StatusCode::CREATED).await, read(second, StatusCode::CREATED).await);
+    let first = read(first, StatusCode::CREATED).await;
+    let second = read(second, StatusCode::CREATED).await;
     assert_eq!(first, second);
     let mut other = draft();
     other["lines"][0]["quantity"] = json!(2);
@@ -207,7 +209,8 @@ async fn a_list_is_paged_newest_first() {
     }
     // Ids from the same millisecond sort randomly, so expect id order rather than placement order.
     placed.sort_unstable_by(|a, b| b.cmp(a));
-    let (mut seen, mut cursor) = (Vec::new(), String::new());
+    let mut seen = Vec::new();
+    let mut cursor = String::new();
     loop {
         let path = format!("/orders?customer_id={CUSTOMER}&status=pending&limit=2{cursor}");
         let page = read(caller.request("GET", &path).send().await.unwrap(), StatusCode::OK).await;

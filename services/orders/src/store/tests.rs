@@ -122,7 +122,8 @@ async fn lists_page_through_everything_once_newest_first() {
         (filter(Some(Uuid::from_u128(7)), None), &[]),
     ];
     for (filter, expected) in cases {
-        let (mut seen, mut before) = (Vec::new(), None);
+        let mut seen = Vec::new();
+        let mut before = None;
         loop {
             let page = list(&mut *connection, filter, before, 2).await.unwrap();
             seen.extend(page.iter().map(|order| order.order_id.as_u128()));

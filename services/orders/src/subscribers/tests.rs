@@ -150,7 +150,8 @@ async fn exactly_one_of_a_racing_confirmation_and_cancellation_wins() {
     for n in 0..5 {
         sqlx::query("truncate orders, flow_state, mesh.outbox").execute(database.pool()).await.unwrap();
         place(&database).await;
-        let (confirming, cancelling) = (reserved(), refunded());
+        let confirming = reserved();
+        let cancelling = refunded();
         let (confirmed, cancelled) = tokio::join!(deliver(&bed, &confirming), deliver(&bed, &cancelling));
         let status = order(&database).await.status;
         match status {

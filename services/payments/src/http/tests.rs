@@ -23,7 +23,8 @@ async fn served() -> (TestDatabase, TestBed, Caller) {
 }
 
 async fn read(response: Response, status: StatusCode) -> Value {
-    let (got, text) = (response.status(), response.text().await.unwrap());
+    let got = response.status();
+    let text = response.text().await.unwrap();
     assert_eq!(got, status, "{text}");
     serde_json::from_str(&text).unwrap()
 }
@@ -158,7 +159,8 @@ async fn entries_are_paged_oldest_first_and_add_up_to_the_balance() {
     let entry = charge.refund(Uuid::from_u128(2), Uuid::from_u128(3));
     ledger::append(&mut *connection, CUSTOMER, Some(account), &entry).await.unwrap();
 
-    let (mut entries, mut cursor) = (Vec::new(), String::new());
+    let mut entries = Vec::new();
+    let mut cursor = String::new();
     loop {
         let page = get(&caller, &format!("/accounts/{CUSTOMER}/entries?limit=3{cursor}"), StatusCode::OK).await;
         entries.extend(page["items"].as_array().unwrap().iter().cloned());

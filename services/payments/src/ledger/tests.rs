@@ -122,7 +122,8 @@ async fn an_account_never_pays_more_than_it_has() {
         for n in 1..=10 {
             let pool = database.pool().clone();
             charges.spawn(async move {
-                let (mut lost, mut outcome) = (0, charged(pool.clone(), n, wait_in_line).await);
+                let mut lost = 0;
+                let mut outcome = charged(pool.clone(), n, wait_in_line).await;
                 while let Err(error) = &outcome {
                     assert_eq!(error.as_database_error().and_then(DatabaseError::code).as_deref(), Some("23505"));
                     lost += 1;

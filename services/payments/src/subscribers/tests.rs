@@ -92,7 +92,8 @@ async fn after(events: &[RawMessage]) -> (TestDatabase, TestBed) {
 
 #[tokio::test]
 async fn every_subscriber_conforms() {
-    let (before, charged) = (async || after(&[]).await, async || after(&[created()]).await);
+    let before = async || after(&[]).await;
+    let charged = async || after(&[created()]).await;
     conformance(ChargeCustomer::NAME, &DECLARED, before, &[created_over(euros(TOTAL))]).await.unwrap();
     conformance(RefundFailedOrder::NAME, &DECLARED, charged, &[failure()]).await.unwrap();
     conformance(RefundCancelledOrder::NAME, &DECLARED, charged, &[cancellation()]).await.unwrap();
@@ -242,7 +243,8 @@ async fn two_compensations_of_one_charge_may_race() {
         open(&database, 5_000).await;
         deliver(&bed, created()).await;
         let verdicts = tokio::join!(deliver(&bed, failed()), deliver(&bed, cancelled()));
-        let (refund, kept) = (Verdict::Compensated("refund"), Verdict::NoEffect("already_refunded"));
+        let refund = Verdict::Compensated("refund");
+        let kept = Verdict::NoEffect("already_refunded");
         let expected = [(refund.clone(), kept.clone()), (kept, refund)];
         assert!(expected.contains(&verdicts), "round {round}: {verdicts:?}");
         assert_eq!((balance(&database).await, published(&bed).await), (5_000, [1, 0, 1]), "round {round}");
@@ -255,7 +257,8 @@ async fn a_busy_account_pays_for_what_it_can_and_declines_the_rest() {
     open(&database, 7 * TOTAL).await;
     let orders = (1..=10).map(|n| {
         let order = OrderCreated { order_id: Uuid::from_u128(n), ..created_over(euros(TOTAL)) };
-        let (bed, message) = (&bed, message_of(1_000 + n, &order));
+        let bed = &bed;
+        let message = message_of(1_000 + n, &order);
         async move { deliver(bed, message).await }
     });
     for verdict in futures_util::future::join_all(orders).await {

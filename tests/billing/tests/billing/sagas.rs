@@ -40,7 +40,8 @@ fn a_subscription_renews_a_thousand_times_until_it_is_cancelled() -> anyhow::Res
 
 #[test]
 fn a_transfer_cancels_dunning_and_a_second_payment_is_owed_back() -> anyhow::Result<()> {
-    let (mut test, invoice_id) = (SagaTest::<Invoice>::new(), Uuid::from_u128(2));
+    let mut test = SagaTest::<Invoice>::new();
+    let invoice_id = Uuid::from_u128(2);
     test.deliver(&InvoiceIssued { invoice_id, subscription_id: ID, email: monthly().email, cents: 900 })?;
     test.deliver(&CardDeclined { invoice_id })?;
     test.deliver(&TransferReceived { invoice_id })?;

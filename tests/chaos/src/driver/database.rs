@@ -62,7 +62,8 @@ impl Run<'_> {
     }
 
     pub(super) async fn lock_stock(&self, millis: u64) -> Result<()> {
-        let (service, seconds) = (Service::Inventory, Duration::from_millis(millis).as_secs_f64());
+        let service = Service::Inventory;
+        let seconds = Duration::from_millis(millis).as_secs_f64();
         // Skip locked rows, so that this session is never a deadlock victim. A later pass locks the skipped rows.
         let take = "select from stock for update skip locked; select pg_sleep(0.1);".repeat(5);
         let lock = format!("{take} select pg_sleep({seconds})");

@@ -32,7 +32,8 @@ impl Run<'_> {
         let _held = self.lock(self.replica(process).name()).await;
         let replica = self.replica(process);
         let limited = replica.process().await?;
-        let (client, address) = (reqwest::Client::new(), replica.address().await?);
+        let client = reqwest::Client::new();
+        let address = replica.address().await?;
         let path = match process.service {
             Service::Orders => "orders",
             Service::Payments => "accounts",

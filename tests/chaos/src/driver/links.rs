@@ -32,7 +32,8 @@ impl Run<'_> {
 
     /// Resets the connections over these links, and refuses new ones while `done` runs.
     pub(super) async fn without(&self, ends: &[(Service, End)], done: impl Future<Output = Result<()>>) -> Result<()> {
-        let (mut locks, mut broken) = (Vec::new(), Vec::new());
+        let mut locks = Vec::new();
+        let mut broken = Vec::new();
         for &(service, end) in ends {
             locks.push(self.lock(&format!("{service:?} {end:?}")).await);
             broken.extend(self.links(service, end)?);

@@ -36,7 +36,8 @@ type Taken = BTreeMap<String, Vec<(Uuid, Message)>>;
 impl Run<'_> {
     /// Delays `commits` commits after their outbox rows have been numbered, and waits until all have finished.
     pub(super) async fn delay_commits(&self, service: Service, commits: u32, delay_millis: u64) -> Result<()> {
-        let (delay, last) = (Duration::from_millis(delay_millis), commits * LATE_EVERY);
+        let delay = Duration::from_millis(delay_millis);
+        let last = commits * LATE_EVERY;
         let seconds = delay.as_secs_f64();
         // A deferred trigger runs within COMMIT, after every statement of the transaction.
         let linger = format!(

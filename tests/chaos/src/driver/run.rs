@@ -207,7 +207,8 @@ impl Run<'_> {
     /// Runs all checks, and sets the verdict.
     async fn judge(&self, placed: &[Placed], mut books: Check, seen: &mut Seen) -> Result<()> {
         let evidence = self.shop.evidence().await.context("collect the evidence")?;
-        let (record, expected) = (self.shop.record().clone(), self.shop.expected().clone());
+        let record = self.shop.record().clone();
+        let expected = self.shop.expected().clone();
         let mut report = checker::check(&evidence, &record, &expected);
         let ends = invariants::ends(placed, &evidence);
         let bounded = invariants::bounded(self.shop).await.context("check for leaked resources")?;
@@ -256,7 +257,8 @@ impl Run<'_> {
     async fn unfinished(&self) -> String {
         match self.shop.evidence_now().await {
             Ok(evidence) => {
-                let (record, expected) = (self.shop.record().clone(), self.shop.expected().clone());
+                let record = self.shop.record().clone();
+                let expected = self.shop.expected().clone();
                 checker::check(&evidence, &record, &expected).to_string()
             }
             Err(error) => format!("the evidence cannot be read: {error:#}"),

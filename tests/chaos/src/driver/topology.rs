@@ -18,7 +18,8 @@ const DATABASE_DISK_BYTES: u64 = 256 << 20;
 
 /// Configures the shop for a schedule.
 pub(super) fn builder(bench: &Bench, schedule: &Schedule) -> ShopBuilder {
-    let (mut nats, mut postgres) = (NatsOptions::new(), PostgresOptions::new());
+    let mut nats = NatsOptions::new();
+    let mut postgres = PostgresOptions::new();
     if let Some(version) = &bench.versions.nats {
         nats = nats.version(version);
     }

@@ -27,8 +27,9 @@ fn code(verdicts: Vec<Verdict>, required: Required) -> u8 {
 
 #[test]
 fn the_worst_run_decides_the_exit_code() {
-    let (broken, not_quiet, harness) =
-        (Verdict::Broken("b".to_owned()), Verdict::NotQuiet("n".to_owned()), Verdict::Harness("h".to_owned()));
+    let broken = Verdict::Broken("b".to_owned());
+    let not_quiet = Verdict::NotQuiet("n".to_owned());
+    let harness = Verdict::Harness("h".to_owned());
     assert_eq!(code(vec![Verdict::Passed, Verdict::Passed], Required::All), 0);
     assert_eq!(code(vec![harness.clone(), not_quiet.clone(), broken, Verdict::Passed], Required::All), 1);
     assert_eq!(code(vec![harness.clone(), not_quiet], Required::All), 4);

@@ -52,7 +52,8 @@ pub(super) fn clocks() -> Lists {
     let fates = WRONG_BY.into_iter().flat_map(|seconds| (0..4).map(move |fate| (seconds, fate)));
     for ((seconds, fate), service) in fates.zip(services) {
         let clock = |replica, seconds| Fault::Clock { process: Process::new(service, replica), seconds, millis: 9_000 };
-        let (first, other) = (Process::new(service, 0), Process::new(service, 1));
+        let first = Process::new(service, 0);
+        let other = Process::new(service, 1);
         let mut events = vec![at(0, clock(0, seconds))];
         let fate = match fate {
             0 => {
@@ -99,7 +100,8 @@ pub(super) fn disks() -> Lists {
                 ", all killed"
             }
             _ => {
-                let (end, how) = (End::Nats, Break::Refused);
+                let end = End::Nats;
+                let how = Break::Refused;
                 events.push(while_it_lasts(Fault::Link { service, end, how, millis: 2_000 }));
                 ", NATS refused"
             }

@@ -25,7 +25,8 @@ pub(super) fn all(lists: &mut Lists) {
 
 /// Adds faults that strike while the replicas of inventory come and go. It consumes several events of each order.
 pub(super) fn across_replicas(lists: &mut Lists) {
-    let (service, process) = (Service::Inventory, Process::new(Service::Inventory, 1));
+    let service = Service::Inventory;
+    let process = Process::new(Service::Inventory, 1);
     let faults = [
         ("a backlog", Fault::Link { service, end: End::Nats, how: Break::Refused, millis: 3_000 }),
         ("SIGKILL", Fault::Kill { process }),

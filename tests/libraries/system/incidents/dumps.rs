@@ -71,7 +71,8 @@ struct Application {
 }
 
 fn application() -> Application {
-    let (mut rng, mut used) = (Rng::with_seed(SEED), BTreeSet::new());
+    let mut rng = Rng::with_seed(SEED);
+    let mut used = BTreeSet::new();
     let mut it = Application { schema: COMMON.to_owned(), ..Application::default() };
     it.rows = "select set_config('app.tenant', 'north', true); insert into total values (0);
                update category set secret = 'planted in the dump';
@@ -173,7 +174,8 @@ async fn a_file_that_stands_alone_gives_the_dumps_verdict(project: &rig::Project
     // Each table has a row that is changed, and one that is deleted.
     assert!((0..TABLES).all(|number| made["rows"][format!("probe/t{number}")].as_u64() <= Some(2)), "{made:#}");
     // Of the remainders by 3001, the highest is that of bid number 1913.
-    let (file, published) = (project.read("alone.jsonl"), "planted bidder 1913");
+    let file = project.read("alone.jsonl");
+    let published = "planted bidder 1913";
     assert_eq!((&made["rows"]["probe/bid"], &made["real_values"][published]), (&json!(1), &json!(["bid.bidder"])));
     assert!(!file.replace(published, "").contains(PLANTED), "{file}");
 

@@ -14,7 +14,8 @@ const PASS_THE_DEADLINES: &str = "update mesh.scheduled set due_at = now()";
 #[tokio::test]
 async fn an_outage_replays_with_its_dead_letter_or_its_redrive_and_missing_rows_are_not_blamed_on_the_code() {
     let incident = Incident::start(Language::Python, "bank.py", SCHEMA).await;
-    let (probe, project) = (&incident.probe, &incident.probe.project);
+    let probe = &incident.probe;
+    let project = &incident.probe.project;
     incident.execute("insert into price values ('mug', 900), ('pen', 200); insert into offer values ('hat', 50)").await;
     for order in ["dead", "redriven"] {
         project.write(&format!("library/away-{order}"), "");

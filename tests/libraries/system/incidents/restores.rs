@@ -52,7 +52,8 @@ const UNRESTORABLE: &str = "
 #[tokio::test]
 async fn a_dump_runs_as_its_database_did_or_names_the_table_that_it_loses() {
     let incident = Incident::start_with(Language::Python, "answers.py", INVOICES, &[(PLACE_OF_TABLES, NAMED)]).await;
-    let (project, postgres) = (&incident.probe.project, &incident.probe.postgres);
+    let project = &incident.probe.project;
+    let postgres = &incident.probe.postgres;
     for statement in OF_SUPERUSER {
         postgres.execute(statement).await.unwrap();
     }

@@ -107,7 +107,8 @@ async fn named_tables_load_as_they_were_found_and_what_they_lack_is_reported() {
 #[tokio::test]
 async fn a_failure_that_does_not_recur_passes_for_no_fix_and_outlives_its_redrive() {
     let incident = Incident::start(Language::Python, "answers.py", SCHEMA).await;
-    let (probe, project) = (&incident.probe, &incident.probe.project);
+    let probe = &incident.probe;
+    let project = &incident.probe.project;
     let divide_by = |divisor: &str| {
         format!("create or replace function fragile(integer) returns text language sql as 'select 1 / {divisor}'")
     };

@@ -124,7 +124,8 @@ async fn until_readiness(sidecar: SocketAddr, status: u16, text: &str) {
     let http = rig::http::client();
     let answered = wait::until("an answer of /readyz", PATIENCE, || async {
         let response = http.get(format!("http://{sidecar}/readyz")).send().await.map_err(|error| error.to_string())?;
-        let (found, body) = (response.status(), response.text().await.unwrap());
+        let found = response.status();
+        let body = response.text().await.unwrap();
         if found == status && body.contains(text) { Ok(()) } else { Err(format!("{found} {body}")) }
     });
     answered.await.unwrap();

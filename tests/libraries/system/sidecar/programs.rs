@@ -89,7 +89,8 @@ async fn kill_at_every_step(dev: &Dev, pools: &[PgPool], victim: u8) {
 
 #[tokio::test]
 async fn each_event_has_one_effect_when_program_or_sidecar_is_killed_at_any_step() {
-    let (dev, mut pools) = (start().await, Vec::new());
+    let dev = start().await;
+    let mut pools = Vec::new();
     for (n, (service, write, _)) in (1..).zip(SERVICES) {
         let pool = dev.database(service).await;
         // One statement a transaction, so that none holds two locks that the running sidecar needs.
@@ -153,7 +154,8 @@ async fn the_models_of_the_example_take_any_field_name() {
         run(python).await
     };
     assert_eq!(python(&["-m", "datamodel_code_generator"]).await.code, 0);
-    let (id, fields) = (json!(Uuid::from_u128(1)), || AWKWARD_NAMES.iter().map(|name| (*name, json!("2026-01-05"))));
+    let id = json!(Uuid::from_u128(1));
+    let fields = || AWKWARD_NAMES.iter().map(|name| (*name, json!("2026-01-05")));
     let full: Value = fields().chain([("member_id", id.clone()), ("inner", fields().collect())]).collect();
     for body in [full, json!({ "member_id": id, "inner": {} })] {
         let ran = python(&["-W", "error", "-c", ROUND_TRIP, &body.to_string()]).await;

@@ -191,7 +191,8 @@ async fn the_official_libraries_read_the_first_request(world: &Scripted) {
     let headers: Value = headers.iter().map(|(name, value)| (name.as_str(), value.to_str().unwrap())).collect();
     let event: Value = serde_json::from_str(&body).unwrap();
     assert_eq!(headers["traceparent"].as_str().unwrap(), event["traceparent"]);
-    let (project, sdk) = (super::with_example_packages().await, install::python_packages(PYTHON_SDK).await.unwrap());
+    let project = super::with_example_packages().await;
+    let sdk = install::python_packages(PYTHON_SDK).await.unwrap();
     for (program, flag, script) in [("node", "-e", READ_IN_NODE), ("python3", "-c", READ_IN_PYTHON)] {
         let mut command = project.command(program);
         command.args([flag, script, &headers.to_string(), &body]).env("PYTHONPATH", &sdk);

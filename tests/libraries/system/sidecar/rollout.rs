@@ -100,7 +100,8 @@ impl Rollout {
 #[tokio::test]
 async fn added_subscribers_get_every_event_through_a_rollback_until_they_are_retired() {
     let rollout = Rollout::new().await;
-    let (pool, project) = (&rollout.world.pool, &rollout.world.project);
+    let pool = &rollout.world.pool;
+    let project = &rollout.world.project;
     let _old = rollout.start("old");
     rollout.apply("new").await;
     rollout.publish(1).await;

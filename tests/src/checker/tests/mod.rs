@@ -19,7 +19,8 @@ const BREAKS: &[Break] = &[
     }),
     ("a refund of a confirmed order", "money", |evidence, _| {
         let mut refund = evidence.ledger[2].clone();
-        (refund.version, refund.kind) = (6, "refunded".to_owned());
+        refund.version = 6;
+        refund.kind = "refunded".to_owned();
         evidence.ledger.push(refund);
     }),
     ("a refund of another amount", "money", |evidence, _| evidence.ledger[4].minor -= 1),
@@ -70,7 +71,8 @@ const BREAKS: &[Break] = &[
     }),
     ("one id with two contents", "outbox", |evidence, _| {
         let mut other = evidence.stream[0].clone();
-        (other.sequence, other.body) = (99, b"[]".to_vec());
+        other.sequence = 99;
+        other.body = b"[]".to_vec();
         evidence.stream.push(other);
     }),
     ("a sequence that another message has", "outbox", |evidence, _| {
@@ -79,7 +81,8 @@ const BREAKS: &[Break] = &[
     ("two events of a key in the wrong order", "sequence", |evidence, _| {
         let last = evidence.stream.len() - 1;
         let of = |kind: &str| evidence.stream.iter().position(|stored| stored.kind() == kind).unwrap_or(last);
-        let (created, confirmed) = (of("orders.order_created.v1"), of("orders.order_confirmed.v1"));
+        let created = of("orders.order_created.v1");
+        let confirmed = of("orders.order_confirmed.v1");
         evidence.stream.swap(created, confirmed);
     }),
     ("a version that was assigned and never sent", "sequence", |evidence, _| {

@@ -142,7 +142,8 @@ impl World {
     }
 
     fn row(&mut self, order_id: Uuid, status: &str, reason: Option<&str>, payment: &str) {
-        let (status, cancel_reason) = (status.to_owned(), reason.map(str::to_owned));
+        let status = status.to_owned();
+        let cancel_reason = reason.map(str::to_owned);
         self.evidence.shown.orders.insert(order_id, (status.clone(), cancel_reason.clone()));
         let order = OrderRow { stage: status.clone(), status, cancel_reason, total: PRICE };
         self.evidence.orders.insert(order_id, order);
@@ -159,7 +160,8 @@ impl World {
         newer.subject = newer.subject.replace(".v1.", ".v2.");
         let tables = self.evidence.mesh.get_mut("inventory").unwrap();
         let mut sent = tables.sent.last().unwrap().clone();
-        (sent.event_id, sent.stream_sequence) = (id(older + 1), i64::try_from(older).unwrap() + 1);
+        sent.event_id = id(older + 1);
+        sent.stream_sequence = i64::try_from(older).unwrap() + 1;
         sent.event_type = sent.event_type.replace(".v1", ".v2");
         sent.key_version += 1;
         for (name, value) in &mut newer.headers {
@@ -177,8 +179,9 @@ impl World {
     /// Commits, publishes and settles an event. Returns its stream sequence.
     fn publish(&mut self, event: &str, order_id: Uuid, cause: Option<u64>, body: &Value) -> u64 {
         let sequence = u64::try_from(self.evidence.stream.len()).unwrap() + 1;
-        let (service, key, event_type) =
-            (event.split('.').next().unwrap(), order_id.to_string(), format!("{event}.v1"));
+        let service = event.split('.').next().unwrap();
+        let key = order_id.to_string();
+        let event_type = format!("{event}.v1");
         for known in ["orders", "payments", "inventory"] {
             self.evidence.mesh.entry(known.to_owned()).or_default();
         }

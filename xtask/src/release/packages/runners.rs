@@ -21,7 +21,8 @@ const LOWEST_TSC: &str = "for module in commonjs nodenext; do
 done";
 
 pub(super) fn run(package: &Path, meshctl: &Path) -> anyhow::Result<()> {
-    let (home, files) = (sagamesh_testkit::scratch::dir("runners")?, tree::root().join("libraries/runners"));
+    let home = sagamesh_testkit::scratch::dir("runners")?;
+    let files = tree::root().join("libraries/runners");
     let [manifest, lock] = ["package.json", "package-lock.json"].map(|file| fs::read_to_string(files.join(file)));
     let runtime = tokio::runtime::Builder::new_current_thread().build()?;
     symlink(runtime.block_on(install::node_packages(&manifest?, &lock?))?, home.path().join("node_modules"))?;

@@ -55,7 +55,8 @@ pub(in crate::release) fn run(registry: Registry, release: &Path) -> anyhow::Res
         Registry::Npm => (NPM, ".tgz"),
         Registry::Pypi => (PYPI, ".whl"),
     };
-    let (files, home) = (sagamesh_testkit::scratch::dir("files")?, sagamesh_testkit::scratch::dir("user")?);
+    let files = sagamesh_testkit::scratch::dir("files")?;
+    let home = sagamesh_testkit::scratch::dir("user")?;
     // Under root, PostgreSQL starts as another account, which has to find its shell on the `PATH`.
     fs::set_permissions(files.path(), fs::Permissions::from_mode(0o755))?;
     for name in file_names(release)?.iter().filter(|name| name.ends_with(ending)) {

@@ -44,8 +44,9 @@ fn lowest() -> anyhow::Result<BTreeMap<String, String>> {
     let metadata: Value =
         tree::output(&mut tree::cargo(&["metadata", "--no-deps", "--format-version", "1"]))?.parse()?;
     let packages = metadata["packages"].as_array().context("cargo has listed no packages")?;
-    let (mut unread, mut seen, mut lowest) =
-        (vec!["sagamesh"], BTreeSet::from(["sagamesh-shared-features"]), BTreeMap::new());
+    let mut unread = vec!["sagamesh"];
+    let mut seen = BTreeSet::from(["sagamesh-shared-features"]);
+    let mut lowest = BTreeMap::new();
     while let Some(name) = unread.pop() {
         let Some(package) = packages.iter().find(|it| it["name"] == name).filter(|_| seen.insert(name)) else {
             continue;

@@ -43,7 +43,7 @@ fn correct(delivery: &mut Delivered, blocker: Option<&Blocker>) {
     if let Some(Blocker { subscriber, event_id, .. }) = blocker {
         delivery.error = Some(format!("it waits for the delivery of event {event_id} of the same key to {subscriber}"));
     } else if was_behind {
-        (delivery.error, delivery.attempts) =
-            (Some("no earlier event of its key holds it back any more".to_owned()), Some(0));
+        delivery.error = Some("no earlier event of its key holds it back any more".to_owned());
+        delivery.attempts = Some(0);
     }
 }

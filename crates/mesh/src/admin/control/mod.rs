@@ -114,7 +114,8 @@ async fn answer_all<S: DeadLetterStore>(
         _ => 1,
     };
     let answer = |request: Request| async move {
-        let (control, body) = (Arc::clone(control), request.message.payload.clone());
+        let control = Arc::clone(control);
+        let body = request.message.payload.clone();
         // This future is dropped with its client, and a transaction must not be dropped half-way.
         let answering = async move { control.context.links.bound(control.answer(endpoint, &body)).await };
         let answered = lifecycle.spawn("control request", answering).await;

@@ -22,7 +22,8 @@ pub(super) async fn preview(rebuilder: &Rebuilder, request: PreviewRequest) -> R
     if let Some(why) = model.refusal() {
         return Err(Refused::Bad(format!("{} cannot be rebuilt: {why}", model.name)));
     }
-    let (stream, failed) = (&rebuilder.stream, |error| Refused::failed(&error));
+    let stream = &rebuilder.stream;
+    let failed = |error| Refused::failed(&error);
     let state = stream.state().await.map_err(failed)?;
     let all = rebuilder.count(&model).await.map_err(|error| Refused::failed(&*error))?;
     let mut messages = 0;

@@ -122,8 +122,9 @@ pub(super) async fn explain_pauses(store: &impl DeadLetterStore, deliveries: &mu
             && let Some(pause) = store.records().pause(name).await.map_err(|error| Refused::failed(&error))?
         {
             for delivery in deliveries.iter_mut().filter(|it| waits(it)) {
-                (delivery.reason, delivery.error, delivery.behind) =
-                    (Some(PAUSED.to_owned()), Some(pause.to_string()), None);
+                delivery.reason = Some(PAUSED.to_owned());
+                delivery.error = Some(pause.to_string());
+                delivery.behind = None;
             }
         }
     }

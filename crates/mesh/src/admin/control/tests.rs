@@ -38,7 +38,8 @@ fn every_build_maps_to_a_semantic_version() {
 
 #[test]
 fn status_has_a_queue_group_per_replica_and_outbox_shares_one() {
-    let (one, other) = (Uuid::from_u128(1), Uuid::from_u128(2));
+    let one = Uuid::from_u128(1);
+    let other = Uuid::from_u128(2);
     assert_ne!(Endpoint::Status.queue_group(one), Endpoint::Status.queue_group(other));
     assert_eq!(Endpoint::Outbox.queue_group(one), Endpoint::Outbox.queue_group(other));
 }
@@ -52,7 +53,8 @@ async fn replica(client: &Client, pool: &PgPool) -> (Lifecycle, Uuid, JoinHandle
     let inbox = SqlInbox::new(pool.clone(), Arc::clone(mesh.context()));
     let replayer = Replayer::new(inbox.clone(), mesh.context(), Registry::default(), false);
     let delivery = Delivery::new(inbox, Arc::clone(mesh.context()), Duration::ZERO);
-    let (context, store) = (Arc::clone(mesh.context()), Redriver::new(Registry::default(), delivery));
+    let context = Arc::clone(mesh.context());
+    let store = Redriver::new(Registry::default(), delivery);
     let control = Control {
         context,
         lifecycle: lifecycle.clone(),
@@ -144,7 +146,8 @@ async fn the_outbox_endpoint_reports_pending_failing_and_dead_rows() {
     assert_eq!((&answer["pending"], &answer["failed"], &answer["sent_last_hour"]), (&json!(2), &json!(1), &json!(0)));
     assert!(answer["oldest_pending_seconds"].as_f64().unwrap() >= 10.0, "{answer}");
     assert_eq!(answer["groups"].as_array().unwrap().len(), 16);
-    let (free, held) = (&answer["groups"][0], &answer["groups"][3]);
+    let free = &answer["groups"][0];
+    let held = &answer["groups"][3];
     assert_eq!((&free["owner"], &free["expires_in_seconds"]), (&Value::Null, &Value::Null));
     assert_eq!((&held["label"], &held["epoch"]), (&json!("shop/a"), &json!(7)));
     assert!((3_000.0..=3_600.0).contains(&held["expires_in_seconds"].as_f64().unwrap()), "{held}");
@@ -288,8 +291,8 @@ async fn explain_names_the_delivery_that_blocks_a_key_now() {
     ];
     assert_eq!(answer["blocked"], json!(expected));
     for (event, behind) in [(3, Some(1)), (4, None), (8, Some(7)), (10, None), (11, None)] {
-        let (delivery, reason) =
-            (&answer["deliveries"][event - 1], if behind.is_some() { "behind" } else { "retrying" });
+        let delivery = &answer["deliveries"][event - 1];
+        let reason = if behind.is_some() { "behind" } else { "retrying" };
         assert_eq!((&delivery["reason"], &delivery["behind"]), (&json!(reason), &json!(behind.map(id))), "{event}");
     }
 }

@@ -69,7 +69,8 @@ pub(crate) async fn run(beat: Beat) {
     let mut tick = interval(EVERY);
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut counting = Counting::default();
-    let (mut number, mut stalled) = (0, false);
+    let mut number = 0;
+    let mut stalled = false;
     let ops = &beat.context.ops;
     while !beat.lifecycle.soft().is_cancelled() {
         tokio::select! {
@@ -98,7 +99,8 @@ impl Beat {
         pool: Option<PgPool>,
         registry: &Registry<C>,
     ) -> Self {
-        let (context, broker) = (Arc::clone(context), Arc::clone(broker));
+        let context = Arc::clone(context);
+        let broker = Arc::clone(broker);
         let identity = Identity::new(registry, context.clock.now());
         let consumption = if identity.subscribers.is_empty() { Consumption::Nobody } else { Consumption::Subscribers };
         let stream = Stream::new(Arc::clone(&broker), context.name, consumption);

@@ -18,7 +18,9 @@ fn context() -> Arc<ServiceContext> {
 }
 
 fn waiting(sequence: u64) -> Retrying {
-    let (attempt, attempts_max, next_at) = (2, 5, System.now());
+    let attempt = 2;
+    let attempts_max = 5;
+    let next_at = System.now();
     Retrying {
         event_id: Uuid::from_u128(sequence.into()),
         sequence,

@@ -162,12 +162,14 @@ impl Rebuilder {
 
     /// Applies one page while it reads the next, until the rebuild is finished, paused or replaced.
     async fn feed(&self, applier: &Applier, stop: &CancellationToken) -> anyhow::Result<()> {
-        let (run, events) = (&applier.run, applier.model.events());
+        let run = &applier.run;
+        let events = applier.model.events();
         let read = |from: u64| page::read(&self.stream, &events, from..run.last_sequence + 1);
         // Events of different types may meet in one row although their keys differ, as those of an order and of its lines do.
         let lanes_max = if events.len() > 1 { 1 } else { LANES_MAX };
         let lanes_max = (self.pool().options().get_max_connections() / 4).clamp(1, lanes_max);
-        let (mut page, mut serial_pages) = (read(run.next_sequence).await?, 0_u32);
+        let mut page = read(run.next_sequence).await?;
+        let mut serial_pages = 0_u32;
         loop {
             let lanes = self.lanes(applier, page.events, if serial_pages > 0 { 1 } else { lanes_max }).await?;
             let applying: Vec<_> = lanes.iter().map(|lane| apply_lane(applier, lane, stop)).collect();
@@ -209,7 +211,8 @@ impl Rebuilder {
 
     /// Splits the events that the consumer would deliver into lanes, so that each key stays in one.
     async fn lanes(&self, applier: &Applier, events: Vec<Incoming>, count: u32) -> Result<Vec<Vec<Feed>>, Outage> {
-        let (mut lanes, hasher) = (vec![Vec::new(); count as usize], RandomState::new());
+        let mut lanes = vec![Vec::new(); count as usize];
+        let hasher = RandomState::new();
         for event in events.into_iter().map(Arc::new) {
             let lane = &mut lanes[(hasher.hash_one(event.key()) % u64::from(count)) as usize];
             for subscriber in &applier.model.subscribers {
@@ -232,9 +235,11 @@ fn is_stream_replaced(run: &Run, state: &StreamState) -> bool {
 
 /// Applies events in their order. Returns false if a shared transaction failed.
 async fn apply_lane(applier: &Applier, mut events: &[Feed], stop: &CancellationToken) -> Result<bool, Outage> {
-    let (mut size, mut went_well) = (FIRST_BATCH, true);
+    let mut size = FIRST_BATCH;
+    let mut went_well = true;
     while !events.is_empty() && !stop.is_cancelled() {
-        let (begun, (batch, rest)) = (Instant::now(), events.split_at(size.min(events.len())));
+        let begun = Instant::now();
+        let (batch, rest) = events.split_at(size.min(events.len()));
         went_well &= applier.apply(batch).await?;
         size = (batch.len() as f64 * BUDGET.div_duration_f64(begun.elapsed())).ceil() as usize;
         events = rest;

@@ -292,7 +292,8 @@ impl<I: Records> Replayer<I> {
         }
         let (mut delivery, _) = self.recorded(vec![(event.occurrence(), subscriber.name())]).await?.remove(0);
         if delivery.ending == Ending::Pending {
-            (delivery.ending, delivery.reason) = (Ending::Retrying, Some(RetryCause::Outage.code().to_owned()));
+            delivery.ending = Ending::Retrying;
+            delivery.reason = Some(RetryCause::Outage.code().to_owned());
         }
         Ok(Reply::Delivered(delivery))
     }
@@ -304,7 +305,8 @@ impl<I: Records> Replayer<I> {
         incoming: &Arc<Incoming>,
         once: bool,
     ) {
-        let (mut next, mut since) = (Next::on_arrival(incoming), Instant::now());
+        let mut next = Next::on_arrival(incoming);
+        let mut since = Instant::now();
         while let Verdict::Retry(retry) = self.delivery.deliver(subscriber, incoming, &mut next).await.verdict {
             match retry.cause {
                 RetryCause::Failure if once => break,

@@ -77,8 +77,11 @@ pub(super) async fn failures(pool: &PgPool, service: &str, flow: &[StoredEvent])
     let mut failures = Vec::new();
     for row in rows.fetch_all(pool).await? {
         let mut failure = FailedDelivery::default();
-        (failure.event, failure.service, failure.subscriber) = (row.event_id, service.to_owned(), row.subscriber);
-        (failure.build, failure.error) = (row.build, row.error.as_deref().map(shortened));
+        failure.event = row.event_id;
+        failure.service = service.to_owned();
+        failure.subscriber = row.subscriber;
+        failure.build = row.build;
+        failure.error = row.error.as_deref().map(shortened);
         failures.push(failure);
     }
     Ok(failures)

@@ -46,7 +46,8 @@ pub(super) async fn export(
     sagas: &[SagaOutline],
     flow: &[StoredEvent],
 ) -> anyhow::Result<Vec<Snapshot>> {
-    let (mut snapshots, mut left_at) = (Vec::new(), HashMap::new());
+    let mut snapshots = Vec::new();
+    let mut left_at = HashMap::new();
     let corrections: HashSet<_> = flow.iter().filter_map(repeatable_correction).collect();
     for StepInput { event_id, subscriber, saga, row } in found(pool, sagas, flow).await? {
         let mut steps = row.steps + 1;

@@ -44,7 +44,8 @@ impl State {
         context: &ServiceContext,
         flow: &[StoredEvent],
     ) -> anyhow::Result<(Option<Value>, Vec<String>)> {
-        let (mut sections, mut lacks) = (Sections::default(), Vec::new());
+        let mut sections = Sections::default();
+        let mut lacks = Vec::new();
         sections.failures = encode(&records::failures(pool, context.name, flow).await?)?;
         let requests = requests::export(pool, context.name, flow, &self.secrets).await?;
         sections.requests = encode(&requests)?;

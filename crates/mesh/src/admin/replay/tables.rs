@@ -154,7 +154,8 @@ impl CapturedRows {
     }
 
     fn note_lack(&mut self, why: &str) {
-        (self.is_incomplete, self.lack) = (true, Some(format!("table {}: {why}", self.table)));
+        self.is_incomplete = true;
+        self.lack = Some(format!("table {}: {why}", self.table));
     }
 
     /// Reads the table's rows, takes its part of the `records`, and adds all rows to the `documents` that select later tables.

@@ -73,7 +73,8 @@ const fn micros(micros: u64) -> Duration {
 /// Runs one transaction of `size` to its end.
 fn transact(sharing: &mut Sharing, size: usize, handler: Duration, overhead: Duration) {
     let now = Instant::now();
-    let (run, handlers) = (sharing.began(size, now), vec![handler; size]);
+    let run = sharing.began(size, now);
+    let handlers = vec![handler; size];
     sharing.ended(run, Some(Sample { handlers, settled: size }), now + overhead + handler * count(size));
 }
 

@@ -105,7 +105,8 @@ impl<P: Ord + Clone> Join<P> {
     pub fn start(&mut self, parts: impl IntoIterator<Item: Into<P>>) -> Result<Decision<P>, Failure> {
         let parts: BTreeSet<P> = parts.into_iter().map(Into::into).collect();
         if parts.len() > PARTS_MAX {
-            let (count, remedy) = (parts.len(), "split them into groups, with a saga key for each");
+            let count = parts.len();
+            let remedy = "split them into groups, with a saga key for each";
             return Err(Failure::Reject(anyhow!("the join has {count} parts, and the limit is {PARTS_MAX}: {remedy}")));
         }
         if self.waiting.is_some() {

@@ -73,7 +73,8 @@ impl LockedRows {
         let Entry { row, has_ended } = self.entry(key)?;
         let is_changed = state.json != row.state;
         let new = Row { key: row.key.clone(), state: state.json, version: state.version.into(), steps: row.steps + 1 };
-        let (found, had_ended) = (std::mem::replace(row, new), std::mem::replace(has_ended, state.has_ended));
+        let found = std::mem::replace(row, new);
+        let had_ended = std::mem::replace(has_ended, state.has_ended);
         self.found.push((event.occurrence(), found));
         if state.has_ended && !had_ended {
             self.ended.extend(spellings(key));

@@ -29,7 +29,8 @@ impl<T: PureStep> BatchSubscriber for StepSubscriber<T> {
             if is_shared {
                 tx.react_to(&received.metadata);
             }
-            let (mut state, mut effects) = (locked.take(key)?, Effects::new(tx.derive_id("saga")));
+            let mut state = locked.take(key)?;
+            let mut effects = Effects::new(tx.derive_id("saga"));
             T::run(&mut state, &mut effects, received).map_err(|failure| locked.noted(key, failure))?;
             let is_changed = locked.put(key, &received.metadata, &state)?;
             effects.apply(tx).await?;

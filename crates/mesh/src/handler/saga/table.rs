@@ -94,7 +94,8 @@ pub(crate) async fn lock(db: &mut PgConnection, saga: &str, keys: &[String]) -> 
 pub(crate) async fn save(db: &mut PgConnection, changes: &Changes<'_>) -> sqlx::Result<()> {
     let (events, found): (Vec<Uuid>, Vec<&Row>) = changes.found.iter().map(|(event, row)| (*event, row)).unzip();
     let (rows, ended): (Vec<&Row>, Vec<bool>) = changes.rows.iter().copied().unzip();
-    let (found, rows) = (Columns::of(&found), Columns::of(&rows));
+    let found = Columns::of(&found);
+    let rows = Columns::of(&rows);
     let save = sqlx::query!(
         r#"
         with recorded as (

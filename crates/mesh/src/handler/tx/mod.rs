@@ -320,7 +320,8 @@ impl Tx {
         key: String,
         lineage: &Lineage<'_>,
     ) -> Result<Metadata, PublishError> {
-        let (place, major) = (lineage.place(&key)?, event_type.major);
+        let place = lineage.place(&key)?;
+        let major = event_type.major;
         Ok(Metadata {
             id: place.id(major),
             source: format!("urn:mesh:{}", context.name),

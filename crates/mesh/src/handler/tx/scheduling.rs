@@ -60,7 +60,8 @@ impl Tx {
     /// [`OutboxError::Refused`] for what [`Tx::publish`] refuses.
     pub async fn schedule<E: Event>(&mut self, event: &E, due: impl Into<Due>) -> Result<Uuid, OutboxError> {
         let ordinal = self.told(&self.origin);
-        let (due, mut origin) = (due.into(), self.origin.clone());
+        let due = due.into();
+        let mut origin = self.origin.clone();
         // Reserve the generated id for the request's first published event, and never name an unpublished event as a cause.
         if let Origin::Root { id, first: None, .. } = &mut origin {
             *id = ids::derive(*id, &self.emitter, ordinal);

@@ -66,14 +66,16 @@ impl Tx {
         event: UntypedEvent,
         due: envelope::Timestamp,
     ) -> Result<(), PublishError> {
-        let (lineage, run) = (self.next_lineage(Some(due.into())), self.origin.seed().unwrap_or_default());
+        let lineage = self.next_lineage(Some(due.into()));
+        let run = self.origin.seed().unwrap_or_default();
         let id = if lineage.ordinal == 0 { run } else { ids::derive(run, &self.emitter, lineage.ordinal) };
         let staged = self.stage_untyped(event, &Lineage { origin: &super::Origin::root(id), ..lineage })?;
         self.keep_unless_held(staged.versions)
     }
 
     pub(super) fn next_lineage(&self, due: Option<Due>) -> Lineage<'_> {
-        let (ordinal, trace) = (self.told(&self.origin), self.trace.clone());
+        let ordinal = self.told(&self.origin);
+        let trace = self.trace.clone();
         Lineage { origin: &self.origin, emitter: &self.emitter, ordinal, trace, due }
     }
 

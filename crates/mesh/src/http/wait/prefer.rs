@@ -18,7 +18,8 @@ pub(super) fn wait_seconds(headers: &HeaderMap) -> Option<u64> {
 
 /// Splits a line at the commas outside quoted strings.
 fn preferences(line: &str) -> impl Iterator<Item = &str> {
-    let (mut is_quoted, mut is_escaped) = (false, false);
+    let mut is_quoted = false;
+    let mut is_escaped = false;
     line.split(move |character| {
         is_quoted ^= character == '"' && !is_escaped;
         is_escaped = is_quoted && character == '\\' && !is_escaped;

@@ -84,7 +84,8 @@ impl Janitor {
 
     /// Works in rounds until the soft token.
     pub(crate) async fn run(self) {
-        let (mut is_reachable, mut failures) = (true, 0);
+        let mut is_reachable = true;
+        let mut failures = 0;
         // Recovery needs the old rows of a restored database, and a dump that is still loading needs its partitions.
         while !self.soft.is_cancelled()
             && self.soft.run_until_cancelled(self.context.history.verified()).await.is_some()
@@ -142,7 +143,8 @@ impl Janitor {
             (RecordKind::Calls, inbox),
             (RecordKind::SagaSteps, inbox),
         ];
-        let (mut removed, mut refused) = (Removed::All, None);
+        let mut removed = Removed::All;
+        let mut refused = None;
         for (kind, retention) in tables {
             let Some(retention) = retention else { continue };
             match self.table(lease, kind, retention).await {

@@ -99,7 +99,8 @@ impl Rounds {
 
     /// Stores the writes as single messages, concurrently.
     async fn singly(&mut self, round: Vec<QueuedWrite>) {
-        let (begun, count) = (Instant::now(), round.len());
+        let begun = Instant::now();
+        let count = round.len();
         let broker = &self.broker;
         let mut storing: FuturesUnordered<_> = round
             .into_iter()

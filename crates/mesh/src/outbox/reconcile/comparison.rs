@@ -115,7 +115,8 @@ impl Comparison<'_> {
         let overlap = self.verified - OVERLAP;
         let mut is_any_lost = false;
         let mut length = stretch::SHORTEST;
-        let (mut until, expired) = (self.now, self.expired);
+        let mut until = self.now;
+        let expired = self.expired;
         while until > expired {
             let before = |length: Duration| TimeRange { from: (until - length).max(expired), until };
             length = stretch::fitting(self.pool, length, sampled, before).await?;
@@ -139,7 +140,8 @@ impl Comparison<'_> {
         self.progress = Progress { republished: self.progress.republished, ..Progress::default() };
         let mut lost = Vec::new();
         let mut length = stretch::SHORTEST;
-        let (mut from, now) = (begin, self.now);
+        let mut from = begin;
+        let now = self.now;
         while from < now {
             let after = |length: Duration| TimeRange { from, until: (from + length).min(now) };
             length = stretch::fitting(self.pool, length, 1, after).await?;

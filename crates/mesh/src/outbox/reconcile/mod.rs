@@ -97,7 +97,9 @@ impl Reconciler {
     ) -> Self {
         let disconnects = broker.events().disconnects();
         let stream = Stream::new(Arc::clone(&broker), context.name, Consumption::Nobody);
-        let (begun, compared_under, reported) = (Instant::now(), None, None);
+        let begun = Instant::now();
+        let compared_under = None;
+        let reported = None;
         Self {
             sessions,
             context,

@@ -80,7 +80,8 @@ impl Relay {
             tracing::warn!(rows = unknown.len(), why, "the outcome of publishes is unknown; they are sent again");
         }
         if end == RoundEnd::Partly {
-            let (now, scale) = (Instant::now(), self.jitter());
+            let now = Instant::now();
+            let scale = self.jitter();
             unknown.iter().for_each(|(row, _)| self.reader.blocked.failed(&row.key, now, scale));
         }
         remembered.into_iter().for_each(|row| self.wait_out(row));

@@ -269,7 +269,8 @@ impl Relay {
     async fn round(&mut self, identity: StreamIdentity, Ahead { rows, prepared }: Ahead) -> Result<(), TurnError> {
         self.report_work();
         let (round, ahead) = if ahead::is_deep(&rows) {
-            let (method, id) = (self.publisher.choose_ahead(rows.len()), self.context.clock.draw_id().to_string());
+            let method = self.publisher.choose_ahead(rows.len());
+            let id = self.context.clock.draw_id().to_string();
             let ahead = Ahead::read(&mut self.reader, &self.broker, method, id);
             tokio::join!(self.publisher.publish(&rows, prepared), ahead)
         } else {

@@ -107,7 +107,8 @@ impl Reader {
 
     fn reset_floors(&mut self) {
         for group in &mut self.groups {
-            (group.floor, group.taken) = (0, 0);
+            group.floor = 0;
+            group.taken = 0;
         }
         self.has_read_all = false;
         self.settled_up_to = None;
@@ -143,7 +144,8 @@ impl Reader {
     }
 
     fn in_order(&self, handed: Vec<Committed>) -> Option<Vec<Row>> {
-        let (mut rows, now) = (Vec::<Row>::new(), Instant::now());
+        let mut rows = Vec::<Row>::new();
+        let now = Instant::now();
         for Committed { rows: committed, visible_after } in handed {
             for (event, position) in committed {
                 let group = self.groups.iter().find(|group| group.lease.bucket_group == event.bucket_group);
@@ -259,7 +261,8 @@ impl Reader {
         if self.floors_seen.elapsed() < rest || self.groups.is_empty() {
             return Ok(());
         }
-        (self.floors_seen, self.claimed) = (Instant::now(), 0);
+        self.floors_seen = Instant::now();
+        self.claimed = 0;
         let mut connection = self.connection().await?;
         self.advance_floors_by(&mut connection).await?;
         self.session.keep(connection);

@@ -50,7 +50,8 @@ mod tests {
     #[test]
     fn a_row_is_next_as_the_first_of_its_key_or_right_after_the_last_published() {
         let begun = Instant::now();
-        let (mut recent, now) = (RecentKeys::new(begun), begun + Duration::from_secs(1));
+        let mut recent = RecentKeys::new(begun);
+        let now = begun + Duration::from_secs(1);
         assert_eq!([1, 2].map(|version| recent.is_next("a", version, now)), [true, false]);
         recent.published("a", 2, now);
         assert_eq!([1, 2, 3, 4].map(|version| recent.is_next("a", version, now)), [false, false, true, false]);

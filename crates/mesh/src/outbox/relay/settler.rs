@@ -111,7 +111,8 @@ impl Settler {
         self.gathering = gathers.then_some((identity, sender));
         let sequences = rows.iter().map(|row| row.seq).collect();
         let mut session = self.sessions.pop().unwrap_or_else(|| Session::of(self.pool.clone(), &self.context.links));
-        let (context, stop) = (Arc::clone(&self.context), self.stop.clone());
+        let context = Arc::clone(&self.context);
+        let stop = self.stop.clone();
         let task = tokio::spawn(async move {
             let rows = gather(rows, more, gap).await;
             let ended = move_rows(&mut session, &context, &stop, identity, &rows).await;

@@ -50,7 +50,9 @@ pub(crate) async fn run(pool: PgPool, context: Arc<ServiceContext>, soft: Cancel
 async fn round(pool: &PgPool, context: &ServiceContext, soft: &CancellationToken) -> sqlx::Result<Duration> {
     // Keys that are held after a database rollback wait for an operator.
     let held = || context.history.held().keys.iter().cloned().collect::<Vec<_>>();
-    let (mut skipped, mut failure, mut skipped_since) = (held(), None, Instant::now());
+    let mut skipped = held();
+    let mut failure = None;
+    let mut skipped_since = Instant::now();
     while !soft.is_cancelled() {
         let keys = firing::due_keys(pool, &skipped).await?;
         if keys.is_empty() {
@@ -61,7 +63,8 @@ async fn round(pool: &PgPool, context: &ServiceContext, soft: &CancellationToken
             context.wake.events_committed();
             // Under load a round never ends, so periodically retry the keys that were skipped while locked.
             if skipped_since.elapsed() > POLL {
-                (skipped, skipped_since) = (held(), Instant::now());
+                skipped = held();
+                skipped_since = Instant::now();
             }
         }
         skipped.extend(keys.into_iter().filter(|key| !fired.contains(key)));

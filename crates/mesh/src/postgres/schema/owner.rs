@@ -113,7 +113,9 @@ impl Tables {
             let has_first = format!("select exists (select from {} where checksum = $1)", table.name);
             let has_first = sqlx::query_scalar(AssertSqlSafe(has_first)).bind(first);
             let is_ours = table.is_readable && has_first.fetch_one(&mut *connection).await?;
-            let (schema, is_found, is_on_path) = (table.schema, table.is_found, table.is_on_path);
+            let schema = table.schema;
+            let is_found = table.is_found;
+            let is_on_path = table.is_on_path;
             histories.push(History { schema, is_found, is_on_path, is_ours });
         }
         Ok(histories)

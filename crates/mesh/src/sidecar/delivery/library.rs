@@ -157,7 +157,8 @@ impl RemoteClaim for Request {
     fn post<'a>(&'a self, key: Uuid, ticket: &'a str, sending: Sending) -> BoxFuture<'a, Result<Duration, Failure>> {
         Box::pin(async move {
             let OfLibrary { subscriber, endpoint, .. } = &*self.of;
-            let (event, trace) = (self.cloud_event(ticket)?, self.event.trace());
+            let event = self.cloud_event(ticket)?;
+            let trace = self.event.trace();
             let answer = match self.ending.as_ref().map(Ending::path_and_fields) {
                 None => endpoint.post(EVENT, key, event, trace).await?,
                 Some((path, fields)) => {

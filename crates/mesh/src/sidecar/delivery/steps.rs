@@ -98,7 +98,9 @@ impl LibrarySteps for Steps {
         context: &'a ServiceContext,
     ) -> BoxFuture<'a, Result<AskedList, Failure>> {
         Box::pin(async move {
-            let (mut listed, mut keys, mut turns) = (Vec::new(), Vec::new(), Vec::new());
+            let mut listed = Vec::new();
+            let mut keys = Vec::new();
+            let mut turns = Vec::new();
             for (index, (incoming, _)) in deliveries.iter().enumerate() {
                 if let Ok(event) = RemoteEvent::read(&self.subscriber, incoming, 1)
                     && let (Ok(key), seed) = (self.key(&event), self.seed(&event, context.name))

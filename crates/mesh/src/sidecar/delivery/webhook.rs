@@ -107,7 +107,8 @@ impl Request {
     async fn send(&self, key: Uuid, ticket: Option<&str>, is_resend: bool) -> Result<Vec<StoredEvent>, Failure> {
         let RemoteSubscriber { transport, options, .. } = self.subscriber();
         let timeout = options.policy.timeout;
-        let (event, trace) = (self.event.encode(ticket)?, self.event.trace());
+        let event = self.event.encode(ticket)?;
+        let trace = self.event.trace();
         let request = async {
             let deadline = *self.deadline.get_or_init(|| Instant::now() + timeout);
             let posted = transport.post(Post { key, event, trace, is_resend });

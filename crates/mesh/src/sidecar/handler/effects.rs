@@ -112,7 +112,8 @@ impl Allowed<'_> {
         let (name, data) = sent.event_type.as_ref().zip(sent.data.as_ref()).context("it lacks `type` or `data`")?;
         let mut event = UntypedEvent::new(self.version(name, sent.revision, data)?, sent.key.clone());
         for SentVersion { event_type: name, revision, data } in &sent.older {
-            let (older, newest) = (self.version(name, *revision, data)?, &event.newest.event_type);
+            let older = self.version(name, *revision, data)?;
+            let newest = &event.newest.event_type;
             let is_older = older.event_type.same_event(newest) && older.event_type.major < newest.major;
             ensure!(is_older, "{name} is no older major version of {newest}");
             event.older.push(older);

@@ -86,7 +86,8 @@ impl RemoteSaga {
     pub(crate) fn claimed_step(&self, key: String) -> Result<ClaimedStep, Failure> {
         let outline = &self.outline;
         locked::check_key(outline.name, &key)?;
-        let (subscribers, keyed_by_field) = (outline.subscribers(), outline.keyed_by_field());
+        let subscribers = outline.subscribers();
+        let keyed_by_field = outline.keyed_by_field();
         Ok(ClaimedStep { saga: outline.name, key, subscribers, keyed_by_field })
     }
 
@@ -115,7 +116,8 @@ impl RemoteSaga {
     }
 
     fn queue_of(&self, key: &str) -> Arc<tokio::sync::Mutex<()>> {
-        let (key, mut turns) = (key.to_ascii_lowercase(), self.turns.lock().unwrap_or_else(PoisonError::into_inner));
+        let key = key.to_ascii_lowercase();
+        let mut turns = self.turns.lock().unwrap_or_else(PoisonError::into_inner);
         turns.retain(|_, queue| queue.strong_count() > 0);
         let queue = turns.get(&key).and_then(Weak::upgrade).unwrap_or_default();
         turns.insert(key, Arc::downgrade(&queue));
@@ -131,7 +133,9 @@ impl RemoteSaga {
     ) -> Result<Vec<Handled>, Failure> {
         let keys: Vec<String> = asked.iter().map(|it| it.read.key.clone()).collect();
         let mut rows = LockedRows::load(tx.connection().await?, self.outline.name, &keys).await?;
-        let (mut handled, mut changes, is_shared) = (Vec::new(), Vec::new(), tx.cause().is_none());
+        let mut handled = Vec::new();
+        let mut changes = Vec::new();
+        let is_shared = tx.cause().is_none();
         for Asked { event, read, answer } in asked {
             if is_shared {
                 tx.react_to(&event);
@@ -158,7 +162,8 @@ impl RemoteSaga {
     }
 
     fn checked_state(&self, state: Option<&RawValue>, read: &ReadState) -> Result<Option<String>, Failure> {
-        let (saga, key) = (self.outline.name, &read.key);
+        let saga = self.outline.name;
+        let key = &read.key;
         if state.is_none() && read.stored.is_some() {
             return Err(Failure::Reject(anyhow!(
                 "saga {saga}, key {key}: the answer has no `state`, and one is stored"
@@ -188,7 +193,8 @@ fn content(row: &Row) -> Option<(&str, i32)> {
 
 /// The outline of a step whose saga key is the event's, or else in `field`.
 pub(crate) fn step_outline(subscriber: &RemoteSubscriber, field: Option<&'static str>) -> StepOutline {
-    let (event, older_majors) = (subscriber.event, subscriber.older_majors);
+    let event = subscriber.event;
+    let older_majors = subscriber.older_majors;
     let key = move |raw: &RawMessage| {
         let metadata = envelope::peek(raw).ok()?;
         let major = metadata.event_type.major;

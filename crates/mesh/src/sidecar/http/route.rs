@@ -58,8 +58,10 @@ impl RouteRecord {
         rerun: Uuid,
     ) -> serde_json::Result<RouteRequest> {
         let segments = self.segments.iter().map(|segment| utf8_percent_encode(segment, ENCODED_IN_PATH).to_string());
-        let (path, query) = (Vec::from_iter(segments).join("/"), self.query.url_encoded());
-        let (mut media_type, mut body) = (self.media_type.clone(), String::new());
+        let path = Vec::from_iter(segments).join("/");
+        let query = self.query.url_encoded();
+        let mut media_type = self.media_type.clone();
+        let mut body = String::new();
         if let Some(json) = self.body.as_deref().map(RawValue::get) {
             body = match self.media_type.as_deref() {
                 Some(FORM) => serde_json::from_str::<Fields>(json)?.url_encoded(),
@@ -125,7 +127,8 @@ mod tests {
         assert_eq!(request(FORM).target, "/a%2Fb%20c/it:cancel/?q=1%2B1&q=%C3%A9");
         assert_eq!(request(FORM).body, "a%26b=x%3Dy");
         assert_eq!(request("application/merge-patch+json").body, r#"{"a&b":"x=y"}"#);
-        let (RouteRequest { media_type, body, .. }, nil) = (request(MULTIPART), Uuid::nil());
+        let RouteRequest { media_type, body, .. } = request(MULTIPART);
+        let nil = Uuid::nil();
         assert_eq!(media_type, Some(format!("multipart/form-data; boundary={nil}")));
         let part = "Content-Disposition: form-data; name=\"a&b\"\r\n\r\nx=y";
         assert_eq!(body, format!("--{nil}\r\n{part}\r\n--{nil}--\r\n"));

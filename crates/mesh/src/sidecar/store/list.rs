@@ -85,7 +85,8 @@ fn claims(inbox: &SqlInbox, units: &[Unit], found: &[Answer]) -> Vec<Claim> {
         if found.state != State::Open || step.is_some_and(|step| !saga_keys.insert(step.key.to_ascii_lowercase())) {
             return None;
         }
-        let (name, incoming) = (unit.subscriber.name(), Arc::clone(&unit.incoming));
+        let name = unit.subscriber.name();
+        let incoming = Arc::clone(&unit.incoming);
         let execution = Execution { name, incoming, attempt: 1, letter: None };
         let ticket = ticket::encode(inbox, &execution, &*remote, &found.server, Some(&purpose)).ok()?;
         Some(Claim { unit: index, cloud_event: remote.cloud_event(&ticket).ok()?, remote })

@@ -83,7 +83,8 @@ pub(super) async fn find(
 async fn answer_all(inbox: SqlInbox) {
     while let Some(batch) = inbox.lookups.take() {
         let deliveries = Vec::from_iter(batch.iter().map(|lookup| (&*lookup.incoming, lookup.subscriber)));
-        let (answers, is_shared) = (find_all(&inbox, &deliveries).await, batch.len() > 1);
+        let answers = find_all(&inbox, &deliveries).await;
+        let is_shared = batch.len() > 1;
         // A delivery that was aborted no longer listens.
         match answers {
             Ok(found) => batch.into_iter().zip(found).for_each(|(lookup, found)| drop(lookup.reply.send(Ok(found)))),

@@ -57,7 +57,9 @@ pub(crate) async fn apply(
 ) -> Result<(), Failure> {
     let endpoint = subscriber.library_claims().context("the subscriber has no library")?;
     let batch = subscriber.options().batch.get();
-    let (name, server, purpose) = (subscriber.name(), ticket::server(inbox).await?, Purpose::Rebuild(run.number));
+    let name = subscriber.name();
+    let server = ticket::server(inbox).await?;
+    let purpose = Purpose::Rebuild(run.number);
     let cloud_event = |incoming: &&Arc<Incoming>| -> Result<String, Failure> {
         let mut prepared = Arc::clone(subscriber).prepare(incoming, 1).or_reject()?;
         let Runs::InProgram(remote) = prepared.runs() else {

@@ -120,7 +120,8 @@ pub(crate) fn encode(
     server: &str,
     purpose: Option<&Purpose>,
 ) -> Result<String, Failure> {
-    let (metadata, subscriber) = (incoming.metadata().map_err(Clone::clone)?, remote.subscriber());
+    let metadata = incoming.metadata().map_err(Clone::clone)?;
+    let subscriber = remote.subscriber();
     Ok(serde_json::to_string(&Ticket {
         service: inbox.context.name,
         subscriber: name,

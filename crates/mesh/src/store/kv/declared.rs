@@ -67,7 +67,8 @@ impl Buckets {
 }
 
 async fn config_of(broker: &Broker, bucket: &str, stream: &str) -> Result<Config, DeclaredError> {
-    let (bucket, jetstream) = (bucket.to_owned(), broker.connection().jetstream);
+    let bucket = bucket.to_owned();
+    let jetstream = broker.connection().jetstream;
     match jetstream.get_stream(stream).await {
         Ok(stream) => Ok(json!(stream.cached_info().config).as_object().cloned().unwrap_or_default()),
         Err(error) => Err(match error.kind() {

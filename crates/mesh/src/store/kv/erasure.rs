@@ -48,7 +48,8 @@ impl Eraser for KvEraser {
 
     async fn page(&self, search: &mut Search<'_>) -> anyhow::Result<Option<String>> {
         search.found.buckets.clone_from(&self.buckets);
-        let (letters, mut keys) = (self.inbox.letters(), Vec::new());
+        let letters = self.inbox.letters();
+        let mut keys = Vec::new();
         for pattern in ["parked.>", "dead.>", "discarded.>"] {
             keys.extend(letters.bucket().keys(pattern).await?);
         }
@@ -61,7 +62,8 @@ impl Eraser for KvEraser {
             if let Ok(message) = letters.raw(letter.event_id, &letter.subscriber, &letter.message).await? {
                 text = [text, erasure::text_of(&message)].join(&0);
             }
-            let (flow, about) = (letter.correlation_id, vec![letter.event_id]);
+            let flow = letter.correlation_id;
+            let about = vec![letter.event_id];
             let record = Record { flow, about, is_open: !letter.is_discarded(), text: &text };
             if search.selects("dead_letter", &record) && search.request.order.is_some() {
                 letters.remove(&letter.name()).await?;

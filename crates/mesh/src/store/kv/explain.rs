@@ -62,9 +62,12 @@ async fn blocked(inbox: &KvInbox, events: &[Uuid]) -> Result<Vec<Blocked>, KvErr
     let mut letters = inbox.letters().all().await?;
     letters.retain(|letter| !letter.value.is_discarded());
     letters.sort_by_key(|letter| (letter.value.stream_sequence, letter.id()));
-    let (mut firsts, mut paused, mut blocked) = (HashMap::new(), HashMap::new(), Vec::new());
+    let mut firsts = HashMap::new();
+    let mut paused = HashMap::new();
+    let mut blocked = Vec::new();
     for stored in &letters {
-        let (letter, subscriber) = (&stored.value, &stored.value.subscriber);
+        let letter = &stored.value;
+        let subscriber = &stored.value.subscriber;
         let first: &StoredEntry<Letter> = firsts.entry((subscriber, &letter.partition_key)).or_insert(stored);
         if first.value.event_id == letter.event_id || !letter.is_auto_retried() || !events.contains(&letter.event_id) {
             continue;

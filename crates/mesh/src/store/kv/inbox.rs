@@ -137,7 +137,8 @@ impl KvInbox {
 
     /// Claims the delivery, and returns the claim.
     async fn claim(&self, execution: &Execution<()>) -> Result<Result<Found<Entry>, Ended>, KvError> {
-        let (event_id, subscriber) = (execution.incoming.id(), execution.name);
+        let event_id = execution.incoming.id();
+        let subscriber = execution.name;
         let key = entry_key(event_id, subscriber);
         let waits_behind = self.letters.last_of_key(subscriber, execution.incoming.key()).await?;
         // A first delivery normally has no entry, so try the claim without reading first.
@@ -559,7 +560,8 @@ impl KvInbox {
     }
 
     async fn write_settlement(&self, execution: &Execution<()>, done: &Done, entry: &str) -> Result<Recorded, KvError> {
-        let (attempt, instance) = (execution.attempt, self.context.instance);
+        let attempt = execution.attempt;
+        let instance = self.context.instance;
         let no_effect = if let Handled::NoEffect(reason) = done.handled { Some(reason) } else { None };
         let settled =
             Entry { content: Some(execution.incoming.content()), ..Entry::settled(attempt, instance, no_effect) };

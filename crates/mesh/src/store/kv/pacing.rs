@@ -85,7 +85,8 @@ impl KvPacing {
         within: Duration,
     ) -> Result<Option<Duration>, KvError> {
         let key = format!("rate.{subscriber}");
-        let (now, asked) = (self.bucket.now().await?, Instant::now());
+        let now = self.bucket.now().await?;
+        let asked = Instant::now();
         let now = || now + asked.elapsed();
         let _reserving = self.reserving.lock().await;
         for _ in 0..TRIES_MAX {

@@ -46,7 +46,9 @@ pub(super) async fn make(
     delivery: Delivery<'_>,
     call: &mut dyn PreparedCall,
 ) -> Result<Called, Failure> {
-    let (pool, event_id, subscriber) = (&inbox.pool, delivery.incoming.id(), delivery.subscriber);
+    let pool = &inbox.pool;
+    let event_id = delivery.incoming.id();
+    let subscriber = delivery.subscriber;
     if !call.is_sandboxed() {
         check_allowed(inbox, subscriber)?;
     }

@@ -27,7 +27,8 @@ const CONFIRMATIONS_BEFORE_LAPSE: u32 = 3;
 
 /// Stores the setting whenever it changes, and confirms `subscribers` while it is on. Never returns.
 pub(super) async fn keep(inbox: &SqlInbox, subscribers: &[&'static str], setting: &OrderSetting) {
-    let (mut declared, mut confirmations) = (setting.subscribe(), 0);
+    let mut declared = setting.subscribe();
+    let mut confirmations = 0;
     loop {
         let order = declared.borrow_and_update().clone();
         let pause = match order {

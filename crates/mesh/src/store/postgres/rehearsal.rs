@@ -83,7 +83,8 @@ impl SqlInbox {
     }
 
     async fn rehearse_all(&self, tx: &mut Tx, registry: &Registry, ids: &[i64]) -> sqlx::Result<Vec<Rehearsed>> {
-        let (begun, mut letters) = (Instant::now(), Vec::new());
+        let begun = Instant::now();
+        let mut letters = Vec::new();
         for &id in ids.iter().take(LETTERS_MAX) {
             let Some(loaded) = LoadedLetter::peek(tx, id).await? else { continue };
             let Some(subscriber) = registry.named(&loaded.subscriber) else { continue };
@@ -106,7 +107,8 @@ impl SqlInbox {
     }
 
     async fn rehearse_each(&self, registry: &Registry, ids: &[i64]) -> sqlx::Result<Vec<Rehearsed>> {
-        let (begun, mut letters) = (Instant::now(), Vec::new());
+        let begun = Instant::now();
+        let mut letters = Vec::new();
         for &id in ids.iter().take(LETTERS_MAX) {
             let Some(loaded) = LoadedLetter::peek(&mut *self.pool.acquire().await?, id).await? else { continue };
             let Some(subscriber) = registry.named(&loaded.subscriber) else { continue };
@@ -201,10 +203,13 @@ impl SqlInbox {
         if let Some(event) = held_order::waits_for(&mut **tx, id).await? {
             return waits(event);
         }
-        let (name, incoming, attempt) = (subscriber.name(), loaded.incoming()?, loaded.attempts.unsigned_abs());
+        let name = subscriber.name();
+        let incoming = loaded.incoming()?;
+        let attempt = loaded.attempts.unsigned_abs();
         let cause = incoming.metadata().map_err(|error| anyhow!(error.clone()))?;
         tx.begin_handler(name, Origin::from(cause));
-        (tx.repeat.is_compared, tx.repeat.original_time) = (false, None);
+        tx.repeat.is_compared = false;
+        tx.repeat.original_time = None;
         sqlx::raw_sql(LIMIT_STATEMENTS).execute(&mut **tx).await?;
         // Outside an operation, a discarded dead letter cannot be claimed.
         let undiscard = sqlx::query!("update mesh.dead_letter set state = 'dead', discarded_at = null, discarded_by = null, discard_reason = null

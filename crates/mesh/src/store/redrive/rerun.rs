@@ -70,14 +70,16 @@ pub(crate) trait Reruns: Inbox {
 /// The failure of a dead letter whose process died while it ran for a job.
 pub(crate) fn interruption() -> Failed {
     let detail = "the process ended in the middle of it".to_owned();
-    let (signature, reason) = (signature("-", &detail), DeadReason::AttemptsExhausted.code());
+    let signature = signature("-", &detail);
+    let reason = DeadReason::AttemptsExhausted.code();
     Failed { state: "dead", reason, detail, stack: None, retry_after: None, signature }
 }
 
 impl<I: Reruns> Engine<I> {
     /// Runs the handler, and records how that ended.
     pub(crate) async fn rerun(&self, run: &Rerun<'_, I>, incoming: &Arc<Incoming>) -> Result<End, I::Error> {
-        let (inbox, policy) = (&self.delivery.inbox, run.subscriber.policy());
+        let inbox = &self.delivery.inbox;
+        let policy = run.subscriber.policy();
         // Automatic retries are unattended, so a dead letter must not be allowed to crash one process after another.
         if is_spent(run.reason, run.attempt, policy) && !inbox.has_unrecorded_effect(run) {
             return self.refuse(run, Refusal::Failed(anyhow!(SPENT).into())).await;

@@ -71,7 +71,8 @@ async fn fail_commit<G>(trial: &Trial<G>, message: &RawMessage, statement: usize
 
 /// Forgets the attempts of a delivery, so that the next one is its first; returns how many there were.
 async fn forget<G>(trial: &Trial<G>, message: &RawMessage) -> Outcome<i32> {
-    let (id, name) = (peek(message).map_or(Uuid::nil(), |metadata| metadata.occurrence()), trial.name());
+    let id = peek(message).map_or(Uuid::nil(), |metadata| metadata.occurrence());
+    let name = trial.name();
     let attempts = sqlx::query_scalar!(
         "delete from mesh.delivery_attempt where event_id = $1 and subscriber = $2 returning attempts",
         id,

@@ -20,7 +20,8 @@ pub(super) struct Handling {
 
 pub(super) async fn check<G>(trial: &Trial<G>, messages: &[RawMessage]) -> Outcome<Handling> {
     let before = trial.snapshot().await?;
-    let (mut verdicts, mut statements) = (Vec::new(), Vec::new());
+    let mut verdicts = Vec::new();
+    let mut statements = Vec::new();
     for (message, n) in messages.iter().zip(1..) {
         trial.wire.watch();
         let verdict = trial.deliver(message, false).await;

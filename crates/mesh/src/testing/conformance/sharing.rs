@@ -16,7 +16,8 @@ pub(super) async fn check<G>(trial: &Trial<G>, messages: &[RawMessage], handled:
     if !trial.may_share() {
         return Ok(());
     }
-    let (mut verdicts, mut has_shared) = (Vec::new(), false);
+    let mut verdicts = Vec::new();
+    let mut has_shared = false;
     for group in groups(trial, messages) {
         let shared = share(trial, &group).await;
         has_shared |= shared.iter().any(Option::is_some);

@@ -86,7 +86,8 @@ impl Snapshot {
             let mut list: Vec<(String, String)> = serde_json::from_str(&event.headers).unwrap_or_default();
             // The trace is the run's own.
             list.retain(|(name, _)| name != headers::CE_TRACEPARENT && name != headers::CE_TRACESTATE);
-            let (key, version) = (event.partition_key, event.key_version);
+            let key = event.partition_key;
+            let version = event.key_version;
             let text = format!("event {key} {version} {} {} {} {list:?}", event.event_id, event.subject, event.body);
             self.exact.push(text.clone());
             self.stable.push(text);

@@ -49,7 +49,8 @@ impl Subscriber for Broken {
     const NAME: &'static str = "broken";
 
     async fn handle(&self, tx: &mut Tx, received: Received<Opened>) -> Result<Handled, Failure> {
-        let (Opened { id, n }, event_id) = (received.event, received.metadata.id);
+        let Opened { id, n } = received.event;
+        let event_id = received.metadata.id;
         let count = i64::from(n);
         match &self.0 {
             #[expect(clippy::disallowed_methods, reason = "the mistake that is to be caught")]

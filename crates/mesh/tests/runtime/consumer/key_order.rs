@@ -86,7 +86,8 @@ async fn a_dead_letter_holds_back_its_key_for_every_subscriber_that_has_not_opte
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_pause_holds_back_its_keys_for_every_subscriber_and_they_resume_in_order() {
     let world = with_setting().await;
-    let (running, operator) = (run_both(&world).await, Operator::of(&world).await);
+    let running = run_both(&world).await;
+    let operator = Operator::of(&world).await;
     operator.ask("subscriber.pause", pause_of("confirm")).await;
     publish(&world, 1, (1, 40)).await;
     world.until_count(PARKED, 40).await;

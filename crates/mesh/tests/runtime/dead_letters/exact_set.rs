@@ -128,7 +128,8 @@ async fn the_list_is_paged_and_an_invalid_request_is_explained(store: Store<'_>)
     let events: Vec<_> = (1..=5).map(|key| (key, 1)).collect();
     let running = store.run_until_dead_lettered(&Fault::new().rejecting(), &events, 5).await;
     let operator = store.operator().await;
-    let (mut cursor, mut seen) = (json!(null), Vec::new());
+    let mut cursor = json!(null);
+    let mut seen = Vec::new();
     for expected in [2, 2, 1] {
         let page = operator.ask("dead.list", json!({ "limit": 2, "cursor": cursor })).await;
         let letters = page["letters"].as_array().unwrap();

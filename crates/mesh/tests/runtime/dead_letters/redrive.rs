@@ -17,7 +17,8 @@ on_both_stores!(
 );
 
 async fn only_the_failed_handler_runs_and_parked_events_follow_in_order(store: Store<'_>) {
-    let (fault, witness) = (Fault::new(), Witness::default());
+    let fault = Fault::new();
+    let witness = Witness::default();
     let subscriber = fault.rejecting();
     let running = store.run_with(Some(subscriber.clone()), Some(witness.clone())).await;
     store.deliver(&[(1, 1), (1, 2), (2, 7), (1, 3)]).await;

@@ -90,7 +90,8 @@ async fn an_event_that_always_crashes_the_process_exhausts_its_retries() {
     let database = database().await;
     let subscriber = AnswerOpened::script(|_| Act::Hang);
     for attempt in 1..=4_usize {
-        let (seen, url) = (subscriber.clone(), database.url().to_owned());
+        let seen = subscriber.clone();
+        let url = database.url().to_owned();
         let died = spawn_blocking(move || {
             let process = Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
             let service = service().subscribe(seen.clone());

@@ -32,7 +32,8 @@ async fn every_corpus_message_is_handled_or_dead_lettered() {
 /// Set `PROPTEST_CASES` to try more messages.
 #[tokio::test]
 async fn every_generated_message_is_handled_or_dead_lettered() {
-    let (mut runner, generated) = (TestRunner::default(), messages::generated());
+    let mut runner = TestRunner::default();
+    let generated = messages::generated();
     let cases = runner.config().cases;
     assert_handled_or_dead_lettered((0..cases).map(|_| generated.new_tree(&mut runner).unwrap().current())).await;
 }
@@ -40,7 +41,8 @@ async fn every_generated_message_is_handled_or_dead_lettered() {
 async fn assert_handled_or_dead_lettered(messages: impl Iterator<Item = RawMessage>) {
     let database = database().await;
     let bed = bed(&database, &AnswerOpened::always());
-    let (mut handled, mut kept) = (0, 0);
+    let mut handled = 0;
+    let mut kept = 0;
     for raw in messages {
         forget(database.pool()).await;
         for (_, verdict) in bed.deliver_message(raw.clone(), false).await {

@@ -57,7 +57,8 @@ async fn each_order_is_listed_once_in_the_flow_of_its_page() -> anyhow::Result<(
         assert_eq!(page.after.is_some(), has_rows);
     }
 
-    let (pages, listed) = (bed.published::<PageListed>().await?, bed.published::<Listed>().await?);
+    let pages = bed.published::<PageListed>().await?;
+    let listed = bed.published::<Listed>().await?;
     let in_flow = |page: Uuid| listed.iter().filter(|(metadata, _)| metadata.correlation_id == page).count();
     assert_eq!(Vec::from_iter(pages.iter().map(|(_, page)| in_flow(page.id))), [100, 1, 0]);
     let mut prices = Vec::from_iter(listed.iter().map(|(_, order)| order.euros));

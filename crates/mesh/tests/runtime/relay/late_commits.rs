@@ -24,7 +24,8 @@ async fn until_stored(jetstream: &jetstream::Context, messages: u64) {
 #[tokio::test]
 async fn each_commit_is_published_while_the_older_transactions_are_still_open() {
     let world = World::start().await;
-    let (running, jetstream) = (world.run(service()).await, world.jetstream().await);
+    let running = world.run(service()).await;
+    let jetstream = world.jetstream().await;
     // One bucket group, because the relay reads each group from a floor of its own.
     let ids = (1..).map(Uuid::from_u128).filter(|id| envelope::bucket(&id.to_string()) < 4);
     let mut open = Vec::new();

@@ -76,7 +76,8 @@ impl Renewal {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn renewals_replay_when_their_start_has_expired_and_the_end_overtook_the_last() {
-    let (world, trip_id) = (World::start().await, Uuid::from_u128(1));
+    let world = World::start().await;
+    let trip_id = Uuid::from_u128(1);
     let running = world.run(service().saga::<Renewal>().event::<TripRequested>()).await;
     running.publish(&[TripRequested { trip_id }]).await.unwrap();
     world.until_acknowledged(1).await;
@@ -141,7 +142,8 @@ async fn act_on_timer(world: &World, trip_id: Uuid, kind: &str) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_operators_acts_are_carried_out_at_their_place_in_a_replay() {
-    let (world, trip_id) = (World::start().await, Uuid::from_u128(1));
+    let world = World::start().await;
+    let trip_id = Uuid::from_u128(1);
     let running = world.run(service().saga::<Rounds>().event::<TripRequested>()).await;
     running.publish(&[TripRequested { trip_id }]).await.unwrap();
     world.until_count("select count(*) from mesh.inbox", 1).await;

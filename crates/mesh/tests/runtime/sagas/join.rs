@@ -19,7 +19,8 @@ fn the_join_is_right_in_every_order() {
     for answers in ANSWERS {
         let flight: &dyn AnyEvent = if answers.0 { &FlightBooked { trip_id } } else { &FlightRefused { trip_id } };
         let hotel: &dyn AnyEvent = if answers.1 { &HotelBooked { trip_id } } else { &HotelRefused { trip_id } };
-        let (mut confirmed, mut cancelled) = (0, 0);
+        let mut confirmed = 0;
+        let mut cancelled = 0;
         SagaTest::<Trip>::every_order(&[&TripRequested { trip_id }, flight, hotel, &TripExpired { trip_id }], |trip| {
             let mut names = trip.published_names();
             names.sort_unstable();
@@ -34,7 +35,8 @@ fn the_join_is_right_in_every_order() {
 
 #[test]
 fn a_deadline_fires_on_time_unless_the_saga_has_ended() {
-    let (mut trips, [trip_id, late]) = (SagaTest::<Trip>::new(), [1, 2].map(Uuid::from_u128));
+    let mut trips = SagaTest::<Trip>::new();
+    let [trip_id, late] = [1, 2].map(Uuid::from_u128);
     trips.deliver(&TripRequested { trip_id }).unwrap();
     trips.deliver(&TripRequested { trip_id: late }).unwrap();
     trips.deliver(&FlightRefused { trip_id }).unwrap();

@@ -115,7 +115,8 @@ fn histories() -> impl Strategy<Value = (u8, Vec<Input>)> {
 proptest! {
     #[test]
     fn a_stored_join_decides_as_stated_in_any_order((parts, inputs) in histories()) {
-        let (mut join, mut total) = (Join::default(), Total::default());
+        let mut join = Join::default();
+        let mut total = Total::default();
         for end in 1..=inputs.len() {
             total = apply(parts, &inputs[..end], &mut join, &total);
             join = serde_json::from_value(json!(join)).unwrap();

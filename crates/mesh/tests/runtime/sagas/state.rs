@@ -95,7 +95,8 @@ async fn a_state_that_is_unreadable_or_too_large_is_a_dead_letter_with_the_cause
 async fn all_spellings_of_a_uuid_have_one_state_even_if_their_first_steps_race() {
     let (database, bed) = TestBed::start(service().saga::<Tally>()).await.unwrap();
     let lower = "0198c0de-0000-7000-8000-00000000abcd";
-    let (upper, mixed) = (lower.to_uppercase(), lower.replace('a', "A"));
+    let upper = lower.to_uppercase();
+    let mixed = lower.replace('a', "A");
     let mut first = database.pool().begin().await.unwrap();
     let lock = sqlx::query("select mesh.lock_ordinary(jsonb_build_object('saga', 'tally', 'key', $1::text))");
     lock.bind(&upper).execute(&mut *first).await.unwrap();
@@ -115,7 +116,8 @@ async fn all_spellings_of_a_uuid_have_one_state_even_if_their_first_steps_race()
 
 #[test]
 fn a_test_without_a_database_names_what_it_cannot_run() {
-    let (mut test, trip_id) = (SagaTest::<Lines>::new(), Uuid::max());
+    let mut test = SagaTest::<Lines>::new();
+    let trip_id = Uuid::max();
     let mut error = |event: &dyn sagamesh::AnyEvent| test.deliver(event).unwrap_err().to_string();
     assert!(error(&added(1, "a", "x")).contains("takes a `Tx`"));
     assert!(error(&HotelBooked { trip_id }).contains("published probe.trip_confirmed: add it"));

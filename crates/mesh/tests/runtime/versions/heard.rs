@@ -22,7 +22,8 @@ fn answer(key: u128) -> Uuid {
 async fn dual_published_versions_are_handled_once_in_either_order() {
     for [first, second] in [[0, 1], [1, 0]] {
         let database = database().await;
-        let (bed, both_versions) = (today(&database), both_versions(1, 2));
+        let bed = today(&database);
+        let both_versions = both_versions(1, 2);
         assert_eq!(deliver_one(&bed, &both_versions[first]).await, Verdict::Handled);
         for repeat in [&both_versions[second], &both_versions[first]] {
             assert_eq!(deliver_one(&bed, repeat).await, Verdict::Duplicate, "first {first}");
@@ -79,7 +80,8 @@ async fn from_a_real_stream_every_occurrence_has_its_effect_once() {
     let world = World::start().await;
     // One event from a single-version build, and dual-published ones in both orders, the last with a long gap.
     world.publish(&alone(1, 1), "1").await;
-    let ([older, newer], [late, early]) = (both_versions(2, 2), both_versions(3, 3));
+    let [older, newer] = both_versions(2, 2);
+    let [late, early] = both_versions(3, 3);
     for (raw, id) in [(&older, "2.1"), (&newer, "2.2"), (&early, "3.2")] {
         world.publish(raw, id).await;
     }

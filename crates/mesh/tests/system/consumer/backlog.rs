@@ -89,7 +89,8 @@ async fn assert_all_in_order(world: &World, events: i64) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_busy_key_holds_up_no_other_and_keeps_its_order_across_subscribers_and_replicas() {
     let world = world().await;
-    let (publisher, slow) = (with_backlog(&world, 300, BOTH_TYPES, "1").await, slow_down(&world).await);
+    let publisher = with_backlog(&world, 300, BOTH_TYPES, "1").await;
+    let slow = slow_down(&world).await;
     let replica = || world.run(service().subscribe(OnOpened).subscribe(OnAnswered));
     let first = replica().await;
     world.until_count(CALM_HANDLED, 1).await;
@@ -136,13 +137,14 @@ async fn a_failing_key_with_a_backlog_holds_up_no_other() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_pause_in_a_parked_backlog_holds_up_its_own_subscriber_only() {
     let world = world().await;
-    let (publisher, slow) = (with_backlog(&world, 300, BOTH_TYPES, "1").await, slow_down(&world).await);
+    let publisher = with_backlog(&world, 300, BOTH_TYPES, "1").await;
+    let slow = slow_down(&world).await;
     let running = world.run(service().subscribe(OnOpened).subscribe(OnAnswered)).await;
     world.until_count(CALM_HANDLED, 1).await;
     // It would answer the operator too.
     publisher.stop().await.unwrap();
-    let (operator, request) =
-        (Operator::of(&world).await, json!({ "subscriber": "on-answered", "who": "kim", "reason": "-" }));
+    let operator = Operator::of(&world).await;
+    let request = json!({ "subscriber": "on-answered", "who": "kim", "reason": "-" });
     operator.ask("subscriber.pause", request.clone()).await;
     slow.rollback().await.unwrap();
     world.until_count("select count(*) from effect where n % 3 > 0", 200).await;
@@ -166,7 +168,8 @@ async fn a_tenant_with_a_backlog_on_many_keys_holds_up_no_other() {
         note(tx, id, n).await
     }
     let world = world().await;
-    let (publisher, blocked) = (with_backlog(&world, 200, "'opened'", "1 + n % 100").await, slow_down(&world).await);
+    let publisher = with_backlog(&world, 200, "'opened'", "1 + n % 100").await;
+    let blocked = slow_down(&world).await;
     let mut config = world.config();
     config.process.concurrency = 2;
     let running = Running::start(service().subscribe(Fair), config).await.unwrap();

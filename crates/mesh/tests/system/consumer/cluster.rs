@@ -37,7 +37,8 @@ impl Servers {
         std::fs::create_dir(declared.path().join("consumers")).unwrap();
         for (name, start) in starts {
             let mut durable = ordered();
-            (durable["name"], durable["durable_name"]) = (json!(name), json!(name));
+            durable["name"] = json!(name);
+            durable["durable_name"] = json!(name);
             durable.as_object_mut().unwrap().extend(start.as_object().unwrap().clone());
             std::fs::write(declared.path().join(format!("consumers/{name}.json")), durable.to_string()).unwrap();
         }

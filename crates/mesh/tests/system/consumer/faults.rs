@@ -82,7 +82,8 @@ async fn killing_nats_under_load_loses_no_event() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn another_replica_handles_the_events_of_one_that_crashes() {
     let world = World::start().await;
-    let (crashing, surviving) = (lingering(), lingering());
+    let crashing = lingering();
+    let surviving = lingering();
     let replica = Replica::start(service().subscribe(crashing.clone()), world.config()).await;
     let running = world.run(service().subscribe(surviving.clone())).await;
     running.publish(&events(0..600)).await.unwrap();

@@ -43,7 +43,8 @@ async fn a_standby_takes_over_from_the_pinned_replica_in_key_order() {
         until_entered(&subscriber, entered + 100).await;
         assert!(next.entries().is_empty(), "only one replica receives events");
         running.stop().await.unwrap();
-        (subscriber, running) = (next, standby);
+        subscriber = next;
+        running = standby;
     }
     world.until_count("select count(*) from effect", i64::from(EVENTS)).await;
     // The commits show the order, and the handler's runs do not: a batch is rerun if it waits for a key that the writer has locked.

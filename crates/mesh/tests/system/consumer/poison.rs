@@ -26,7 +26,8 @@ async fn an_unknown_major_version_is_parked_after_the_wait_for_a_deployment() {
     assert_eq!(world.count("select count(*) from mesh.dead_letter").await, 0, "it waits for a build that knows it");
     running.stop().await.unwrap();
 
-    let (mut config, begun) = (world.config(), Instant::now());
+    let mut config = world.config();
+    let begun = Instant::now();
     config.process.newer_version_wait = WAIT;
     let running = Running::start(service().subscribe(AnswerOpened::always()), config).await.unwrap();
     world.until_count("select count(*) from mesh.dead_letter where reason = 'newer_version' and attempts = 0", 1).await;

@@ -51,7 +51,8 @@ fn without_relay(world: &World) -> Config {
 
 /// Keeps a backlog of several events per key while `faults` runs. Returns the number of events.
 async fn under_load<T>(world: &World, faults: impl Future<Output = T>) -> (i64, T) {
-    let (publisher, is_over) = (world.run(service()).await, AtomicBool::new(false));
+    let publisher = world.run(service()).await;
+    let is_over = AtomicBool::new(false);
     let load = async {
         let mut published = 0;
         while !is_over.load(Ordering::Relaxed) {

@@ -126,7 +126,8 @@ async fn until_accepted(proxy: &Proxy, connections: u64) {
 /// If the pull continued without that connection, every message would be redelivered forever.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_pull_is_rebuilt_when_only_its_ack_connection_is_lost() {
-    let (world, subscriber) = (World::start().await, AnswerOpened::always());
+    let world = World::start().await;
+    let subscriber = AnswerOpened::always();
     let (running, proxy) = pulling(&world, &subscriber).await;
 
     proxy.reset_after(1);
@@ -139,7 +140,8 @@ async fn a_pull_is_rebuilt_when_only_its_ack_connection_is_lost() {
 /// That server still answers pings and accepts acknowledgements, like a node that is partitioned from its cluster.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_pull_is_rebuilt_when_its_ack_server_has_lost_the_consumer() {
-    let (world, subscriber) = (World::start().await, AnswerOpened::always());
+    let world = World::start().await;
+    let subscriber = AnswerOpened::always();
     let apart = Nats::start(NatsOptions::new()).await.unwrap();
     world::declare_stream(&apart, &world::stream(), &world::durable()).await;
     let (running, proxy) = pulling(&world, &subscriber).await;
@@ -161,7 +163,8 @@ async fn a_pull_is_rebuilt_when_its_ack_server_has_lost_the_consumer() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn without_an_ack_connection_a_service_is_not_ready_and_does_not_pull() {
-    let (world, subscriber) = (World::start().await, AnswerOpened::always());
+    let world = World::start().await;
+    let subscriber = AnswerOpened::always();
     let (running, proxy) = pulling(&world, &subscriber).await;
 
     let silent = divert(&proxy, world.nats.address()).await;

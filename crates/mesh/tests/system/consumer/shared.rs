@@ -39,7 +39,8 @@ pub(super) async fn run(world: &World, service: Service) -> Running {
 /// A subscriber that answers every event but the one that begins after a quarter of the backlog. For that event, `act` gets the
 /// attempt and decides. Also returns the event's number, which is set once it has begun.
 fn single_out_one_event(act: fn(u32) -> Act) -> (AnswerOpened, Arc<OnceLock<u32>>) {
-    let (begun, number) = (AtomicU32::new(0), Arc::new(OnceLock::new()));
+    let begun = AtomicU32::new(0);
+    let number = Arc::new(OnceLock::new());
     let chosen = Arc::clone(&number);
     let subscriber = AnswerOpened::script(move |received| {
         if begun.fetch_add(1, Ordering::Relaxed) == EVENTS / 4 {

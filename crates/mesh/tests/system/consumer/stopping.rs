@@ -44,7 +44,8 @@ async fn restarts_under_load_lose_repeat_and_delay_nothing() {
     for replica in 1..=REPLICAS {
         let numbers = (replica - 1) * EVENTS_EACH..replica * EVENTS_EACH;
         writer.publish(&Vec::from_iter(numbers.map(|n| opened(u128::from(n % 90) + 1, n)))).await.unwrap();
-        let (subscriber, shares) = (AnswerOpened::script(|_| Act::Linger(Duration::from_millis(2))), replica % 2 == 1);
+        let subscriber = AnswerOpened::script(|_| Act::Linger(Duration::from_millis(2)));
+        let shares = replica % 2 == 1;
         let service = if shares {
             service().subscribe(subscriber.clone())
         } else {
@@ -201,7 +202,8 @@ async fn a_stop_in_steady_traffic_sends_the_acknowledgements_that_wait() {
     let world = World::declared(&stream(), &only_opened).await;
     let subscriber = AnswerOpened::always();
     let running = world.run(service().subscribe(subscriber.clone())).await;
-    let (begun, mut n) = (Instant::now(), 0);
+    let begun = Instant::now();
+    let mut n = 0;
     // Acknowledgements are batched after a second of traffic.
     while begun.elapsed() < Duration::from_secs(2) {
         n += 1;

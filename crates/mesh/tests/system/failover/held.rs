@@ -121,7 +121,9 @@ impl Bed {
     /// Fails over so that the database loses the delivery of `lost`. If `diverges`, its handler fails from then on.
     async fn after_losing(lost: u32, diverges: bool) -> Self {
         let postgres = Postgres::start(PostgresOptions::new().without_fsync()).await.unwrap();
-        let (world, charge, cancel) = (World::on(&postgres).await, Fault::default(), Fault::default());
+        let world = World::on(&postgres).await;
+        let charge = Fault::default();
+        let cancel = Fault::default();
         let running = world.run(service().subscribe(Charge(charge.clone())).subscribe(Cancel(cancel.clone()))).await;
         world.until_count("select count(checkpoint) from mesh.history", 1).await;
         let replica = postgres.replica().await.unwrap();

@@ -107,7 +107,8 @@ fn paid(version: u64) -> (String, u64) {
 #[tokio::test]
 async fn a_lost_call_reuses_its_key_and_a_scheduled_event_is_not_republished() {
     let postgres = Postgres::start(PostgresOptions::new().without_fsync()).await.unwrap();
-    let (bed, ask) = (Bed { world: World::on(&postgres).await, postgres }, Ask::new());
+    let bed = Bed { world: World::on(&postgres).await, postgres };
+    let ask = Ask::new();
     let replica = bed.lagging_after(Opened { id: Uuid::from_u128(1), n: 3_600_000 }).await;
     let running =
         bed.world.run(service().subscribe(AnswerLater).subscribe(StartAnother).subscribe_call(ask.clone())).await;
@@ -261,10 +262,8 @@ async fn a_restart_lossless_failover_or_dump_is_not_reported_as_a_rollback() {
 
     let other = Postgres::start(PostgresOptions::new().without_fsync()).await.unwrap();
     other.create_role_database(SERVICE, SERVICE).await.unwrap();
-    let (url, copy) = (
-        other.url_for(SERVICE, SERVICE),
-        r#"set -o pipefail; "$0/pg_dump" "$1" | "$0/psql" -Xq -v ON_ERROR_STOP=1 "$2""#,
-    );
+    let url = other.url_for(SERVICE, SERVICE);
+    let copy = r#"set -o pipefail; "$0/pg_dump" "$1" | "$0/psql" -Xq -v ON_ERROR_STOP=1 "$2""#;
     let copied =
         Command::new("bash").args(["-c", copy]).arg(other.programs()).args([&bed.world.database_url, &url]).output();
     assert!(copied.as_ref().unwrap().status.success(), "{copied:?}");

@@ -24,7 +24,8 @@ impl Subscriber<Kv> for Remember {
     const NAME: &'static str = "send-note";
 
     async fn handle(&self, kv: &mut Kv, received: Received<Opened>) -> Result<Handled, Failure> {
-        let (memory, key) = (kv.bucket("memory"), received.event.id.to_string());
+        let memory = kv.bucket("memory");
+        let key = received.event.id.to_string();
         let known = memory.get::<u32>(&key).await?.map_or(0, |found| found.revision);
         let revision = memory.update(&key, &received.event.n, known, Lifetime::OfBucket).await?;
         self.written.send_modify(|written| *written += 1);
@@ -45,7 +46,8 @@ async fn world_with_event(n: u32) -> KvWorld {
 
 /// Starts a service with `Remember`. Also returns its write count, and a sender that lets the handler return.
 pub(crate) async fn remember(world: &KvWorld) -> (RunningKv, watch::Receiver<u32>, watch::Sender<bool>) {
-    let ((written, writes), (go_on, released)) = (watch::channel(0), watch::channel(false));
+    let (written, writes) = watch::channel(0);
+    let (go_on, released) = watch::channel(false);
     let subscriber = Remember { written, go_on: released };
     let running = world.run(Service::without_database(SERVICE, "test").bucket("memory").subscribe(subscriber)).await;
     (running, writes, go_on)

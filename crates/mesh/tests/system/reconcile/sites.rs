@@ -116,7 +116,8 @@ async fn a_promoted_mirror_gets_the_events_that_it_lacks() {
     const ENTRY: &str = "$KV.inbox_notifications.order";
     let [first, second] = [(); 2].map(|()| sagamesh_testkit::scratch::dir("site").unwrap());
     let (one, two) = sites(first.path(), second.path()).await;
-    let (stream, bucket) = (declared(STREAM), declared(BUCKET));
+    let stream = declared(STREAM);
+    let bucket = declared(BUCKET);
     declare_stream(&one, &stream, &durable()).await;
     api(&one, &format!("STREAM.CREATE.{}", name(&bucket)), &bucket).await;
     for declared in [&stream, &bucket] {

@@ -120,9 +120,11 @@ async fn a_refusing_database_is_retried_once_a_second_until_it_returns() {
     sqlx::raw_sql(others).execute(&mut *last).await.unwrap();
     // By then every task has noticed the outage, and the back-off has grown.
     elapse(Duration::from_secs(8)).await;
-    let (before, begun) = (proxy.accepted(), Instant::now());
+    let before = proxy.accepted();
+    let begun = Instant::now();
     elapse(Duration::from_secs(8)).await;
-    let (attempts, seconds) = ((proxy.accepted() - before) as f64, begun.elapsed().as_secs_f64());
+    let attempts = (proxy.accepted() - before) as f64;
+    let seconds = begun.elapsed().as_secs_f64();
     assert!(attempts > 0.0 && attempts <= seconds + 1.0, "{attempts} attempts in {seconds} s");
 
     drop(last);

@@ -202,7 +202,8 @@ fn merge_part(found: &mut SpooledFlow, service: &str, subscribers: &[String], pa
     let flow = &mut found.flow;
     flow.turns.extend(capture::turns(flow, service, subscribers, part));
     let mut sections = Sections::of(capture::silent::placed_state(flow, service, subscribers, part));
-    let (mut notes, incomplete) = (flow.notes(), sections.incomplete_tables().join(", "));
+    let mut notes = flow.notes();
+    let incomplete = sections.incomplete_tables().join(", ");
     notes.failures.extend(sections.failures.drain(..).filter_map(|failure| serde_json::from_value(failure).ok()));
     flow.set_notes(&notes);
     flow.states.extend(sections.into_state().map(|state| (service.to_owned(), state)));

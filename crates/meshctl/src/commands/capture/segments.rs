@@ -14,8 +14,10 @@ pub(super) fn join(mut first: CaptureReply, second: CaptureReply) -> CaptureRepl
     for (part, Part { state, state_error, deliveries, published, .. }) in first.flows.iter_mut().zip(second.flows) {
         let (state, is_whole) = join_states([part.state.take(), state]);
         let too_long = (!is_whole).then(|| "the flow is too long for one call of `Replay::export`".to_owned());
-        (part.state, part.state_error) = (state, part.state_error.take().or(state_error).or(too_long));
-        let (mut delivered, mut listed) = (HashSet::new(), HashSet::new());
+        part.state = state;
+        part.state_error = part.state_error.take().or(state_error).or(too_long);
+        let mut delivered = HashSet::new();
+        let mut listed = HashSet::new();
         part.deliveries.extend(deliveries);
         part.deliveries.retain(|(it, _)| delivered.insert((it.event, it.subscriber.clone())));
         part.published.extend(published);

@@ -102,7 +102,8 @@ async fn selected(
 
 /// Keeps the newest flows of each shape.
 fn keep_sample(flows: &mut Vec<Candidate>, size: usize) {
-    let (selected, mut counts) = (flows.len(), HashMap::new());
+    let selected = flows.len();
+    let mut counts = HashMap::new();
     flows.sort_by_key(|flow| std::cmp::Reverse(flow.first_sequence));
     flows.retain(|flow| {
         let count = counts.entry(flow.shape).or_insert(0);
@@ -219,8 +220,10 @@ async fn dead_letter(broker: &Broker, name: &str) -> anyhow::Result<(Uuid, Detai
 }
 
 fn into_event(Details { summary, subject, headers, payload, .. }: Details) -> Option<StoredEvent> {
-    let (headers, body) = (serde_json::from_value(headers).ok()?, payload.payload_text?.into_bytes());
-    let (sequence, stored_at) = (summary.stream_sequence.try_into().ok()?, Timestamp::from_offset(summary.kept_at));
+    let headers = serde_json::from_value(headers).ok()?;
+    let body = payload.payload_text?.into_bytes();
+    let sequence = summary.stream_sequence.try_into().ok()?;
+    let stored_at = Timestamp::from_offset(summary.kept_at);
     StoredEvent::new(RawMessage { subject, headers, body }, sequence, stored_at).ok()
 }
 

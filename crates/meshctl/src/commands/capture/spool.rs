@@ -199,7 +199,8 @@ impl Spool {
             let Some(message) = scan.next().await? else { break };
             let info = message.info().map_err(|error| anyhow::anyhow!("a delivery without its sequence: {error}"))?;
             if message.headers.as_ref().is_none_or(|headers| self.may_want(headers)) {
-                let (raw, stored_at) = (flows::raw_message(&message), Timestamp::from_offset(info.published));
+                let raw = flows::raw_message(&message);
+                let stored_at = Timestamp::from_offset(info.published);
                 if let Ok(event) = StoredEvent::new(raw, info.stream_sequence, stored_at) {
                     self.add(&event)?;
                 }
@@ -256,7 +257,8 @@ impl Spool {
 
     /// Returns as many flows as fit into one request to a service.
     pub(super) fn next_batch(&mut self) -> anyhow::Result<Option<Vec<SpooledFlow>>> {
-        let (mut batch, mut bytes) = (Vec::new(), 0);
+        let mut batch = Vec::new();
+        let mut bytes = 0;
         while bytes < BATCH_BYTES && batch.len() < FLOWS_MAX {
             let Some(id) = self.order.pop_front() else { break };
             let Entry { mut events, searched, .. } = self.entries.remove(&id).unwrap_or_default();

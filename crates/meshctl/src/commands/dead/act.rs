@@ -92,7 +92,8 @@ impl Task<'_> {
         let requests =
             filters.into_iter().map(|(service, filter)| (service, PreviewRequest { action, filter })).collect();
         let (asked, mut work) = self.order.look::<Preview>(broker, requests, missing).await?;
-        let (previews, missing) = (Previews(asked.answered.into_values().collect()), asked.missing);
+        let previews = Previews(asked.answered.into_values().collect());
+        let missing = asked.missing;
         if self.order.dry_run {
             format.print(&previews)?;
             return missing.ended(Outcome::Yes);

@@ -64,7 +64,8 @@ fn visible(text: &str) -> String {
 
 impl fmt::Display for Shown {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (details, letter) = (&self.content, &self.content.summary);
+        let details = &self.content;
+        let letter = &self.content.summary;
         writeln!(f, "{}/{}: {}, {}", self.service, letter.id, letter.state, letter.reason)?;
         writeln!(f, "  {}", Escaped(&letter.detail))?;
         writeln!(f, "  event {} ({}) for {}", letter.event_id, Escaped(&letter.event_type), letter.subscriber)?;
@@ -172,7 +173,8 @@ evt.orders.order_created.v1.7
 
     #[test]
     fn a_payload_is_shown_as_it_was_published() {
-        let (mut letter, body) = (letter(), r#"{"name":"Zo\u00eb \"Z\" O'Neil","path":"C:\\x","rate":1.10}"#);
+        let mut letter = letter();
+        let body = r#"{"name":"Zo\u00eb \"Z\" O'Neil","path":"C:\\x","rate":1.10}"#;
         letter["payload_text"] = json!(format!("\u{feff}{body}"));
         let shown = serde_json::from_value::<Shown>(letter).unwrap().to_string();
         assert!(shown.ends_with(&format!("\n\\u{{feff}}{body}")), "{shown}");

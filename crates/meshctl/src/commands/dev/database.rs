@@ -20,7 +20,8 @@ pub(super) async fn run(mut project: Project, service: &str) -> anyhow::Result<O
         return Err(Failure::usage(format!("{service} has no database: name another service")));
     }
     project.services.retain(|other| other.name == service);
-    let (mut signals, files) = (Signals::new()?, sagamesh_testkit::scratch::dir("database")?);
+    let mut signals = Signals::new()?;
+    let files = sagamesh_testkit::scratch::dir("database")?;
     let serve = async {
         let (_postgres, url) = start(&project, files.path()).await?;
         Format::Json.print_line(&json!({ "url": url }))?;

@@ -47,7 +47,8 @@ impl Home {
     /// Options of the two servers.
     pub(super) fn server_options(&self) -> anyhow::Result<(NatsOptions, PostgresOptions)> {
         // Use PostgreSQL's own default. The test kit's is smaller, because tests run many servers.
-        let (nats, postgres) = (NatsOptions::new(), PostgresOptions::new().setting("shared_buffers", "128MB"));
+        let nats = NatsOptions::new();
+        let postgres = PostgresOptions::new().setting("shared_buffers", "128MB");
         let Some(directory) = &self.data else { return Ok((nats, postgres)) };
         Ok((nats.directory(directory.join("nats")), postgres.directory(postgres_directory(directory)?)))
     }

@@ -139,7 +139,8 @@ impl<'a> Reloader<'a> {
     }
 
     fn files(&mut self) -> Files {
-        let (mut versions, mut directories) = (Versions::new(), BTreeMap::new());
+        let mut versions = Versions::new();
+        let mut directories = BTreeMap::new();
         for service in self.project.library_services() {
             let sources =
                 *directories.entry(&service.directory).or_insert_with(|| self.sources.hash(&service.directory));

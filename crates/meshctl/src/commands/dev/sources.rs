@@ -65,7 +65,8 @@ mod tests {
             ("env/pyvenv.cfg", "", false),
             ("env/a.py", "1", false),
         ] {
-            let (before, path) = (sources.hash(folder.path()), folder.path().join(file));
+            let before = sources.hash(folder.path());
+            let path = folder.path().join(file);
             fs::create_dir_all(path.parent().unwrap()).unwrap();
             fs::write(path, text).unwrap();
             assert_eq!(sources.hash(folder.path()) != before, is_change, "{file}");

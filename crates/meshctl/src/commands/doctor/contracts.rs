@@ -23,7 +23,8 @@ pub(super) async fn check(broker: &Broker, installed: &Installed) -> Vec<Check> 
     }
     for record in &installed.0 {
         for Override { service, hash, at, harmed } in &record.history.overrides {
-            let (owner, harmed) = (&record.owner, harmed.join(", "));
+            let owner = &record.owner;
+            let harmed = harmed.join(", ");
             let detail = format!("{owner} applied {hash} of {service} at {at}, despite the harm to {harmed}");
             found.push(Check::ok("override", detail));
         }
@@ -32,7 +33,8 @@ pub(super) async fn check(broker: &Broker, installed: &Installed) -> Vec<Check> 
 }
 
 fn of_harm(harm: &Harm) -> Check {
-    let (publisher, service) = (Escaped(harm.publisher()), Escaped(&harm.service));
+    let publisher = Escaped(harm.publisher());
+    let service = Escaped(&harm.service);
     let remedy = format!("deploy a build of {publisher} that publishes it, or one of {service} that does not need it");
     match harm.is_awaited() {
         true => Check::warning(Finding::EventAwaited, NAME, harm.to_string(), remedy),

@@ -65,7 +65,8 @@ pub(super) async fn all(
     let is_there = outage.is_none();
     found.extend(outage);
     if server.server_name == TRIAL_SERVER && !server.auth_required {
-        let (detail, remedy) = ("the server of a trial has no users", "see docs/install.md for production");
+        let detail = "the server of a trial has no users";
+        let remedy = "see docs/install.md for production";
         found.push(Check::skipped(Finding::PermissionsUntried, "permissions", detail).with_remedy(remedy));
     } else if is_token(target) {
         let detail = "every client has the same token, so any service may publish as another, and delete the stream";

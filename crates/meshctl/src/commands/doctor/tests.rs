@@ -116,7 +116,9 @@ fn pulling(samples: &[[u64; 3]]) -> State {
 
 #[test]
 fn a_consumer_without_pull_requests_fails_the_check() {
-    let (idle, deserted, busy) = ([0, 0, 1], [7, 0, 0], [9, 0, 0]);
+    let idle = [0, 0, 1];
+    let deserted = [7, 0, 0];
+    let busy = [9, 0, 0];
     assert_eq!(pulling(&[idle]), State::Ok);
     assert_eq!(pulling(&[deserted, deserted]), State::Failed);
     assert_eq!(pulling(&[busy, deserted]), State::Ok);
@@ -182,7 +184,8 @@ fn a_paused_consumer_is_a_warning() {
     use deploy::Verdict;
     use deploy::plan::FieldChange;
 
-    let (live, verdict) = (json!("2200-01-01T00:00:00Z"), Verdict::Note { text: "nothing is delivered".to_owned() });
+    let live = json!("2200-01-01T00:00:00Z");
+    let verdict = Verdict::Note { text: "nothing is delivered".to_owned() };
     let changes = vec![FieldChange { field: "pause_until".to_owned(), live, declared: json!(null), verdict }];
     let asset = AssetPlan { kind: AssetKind::Consumer, name: "payments".to_owned(), action: Action::None, changes };
     let found = checks::declared(&Plan { assets: vec![asset], unknown_consumers: Vec::new() });

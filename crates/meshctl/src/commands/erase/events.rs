@@ -60,12 +60,14 @@ impl Events {
             info,
         };
         let mut links = Links::default();
-        let (mut scan, mut read) = (Scan::whole(broker, STREAM).await?, 0);
+        let mut scan = Scan::whole(broker, STREAM).await?;
+        let mut read = 0;
         let mut progress = Progress::new("searching the stream", scan.total());
         while let Some(message) = scan.next().await?.filter(|_| !search.found.is_too_large()) {
             read += 1;
             progress.at(read);
-            let (event, text) = (RecordedEvent::read(&message).ok(), erasure::text_of(&flows::raw_message(&message)));
+            let event = RecordedEvent::read(&message).ok();
+            let text = erasure::text_of(&flows::raw_message(&message));
             let flow = event.as_ref().map(|event| event.metadata.correlation_id);
             let about = event.iter().flat_map(|event| [event.metadata.id, event.metadata.occurrence()]).collect();
             let sequence = message.info().map_err(anyhow::Error::from_boxed)?.stream_sequence;
@@ -82,7 +84,8 @@ impl Events {
                 events.head.end = events.head.end.min(sequence);
                 continue;
             }
-            let (subject, holds_value) = (message.subject.to_string(), search.is_quoted_in(&text));
+            let subject = message.subject.to_string();
+            let holds_value = search.is_quoted_in(&text);
             events.messages.push(Selected { sequence, subject, holds_value });
             if let Some((flow, event)) = flow.zip(event) {
                 events.beginnings.add(kinds, &event);

@@ -51,7 +51,8 @@ async fn operational_events(broker: &Broker, search: &mut Search<'_>) -> anyhow:
 /// An entry of the handlers' belongs to the flow or event that a UUID among its key's tokens names. Another token proves
 /// nothing: the entry `1` may be about user 1 or about order 1. The operator decides about those.
 async fn bucket(broker: &Broker, name: &str, is_handlers: bool, search: &mut Search<'_>) -> anyhow::Result<()> {
-    let (stream, prefix) = (format!("KV_{name}"), format!("$KV.{name}."));
+    let stream = format!("KV_{name}");
+    let prefix = format!("$KV.{name}.");
     let mut scan = Scan::whole(broker, &stream).await?;
     while let Some(message) = scan.next().await? {
         let key = message.subject.strip_prefix(&prefix).unwrap_or_default();

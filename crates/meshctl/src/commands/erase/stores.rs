@@ -65,10 +65,12 @@ impl<'a> Stores<'a> {
 
     /// Searches, and widens the plan to the flows, events and keys that it finds.
     pub(super) async fn survey_whole_flows(&self, plan: &mut Plan) -> anyhow::Result<Survey> {
-        let (mut searches, mut earlier) = (0, Sightings::default());
+        let mut searches = 0;
+        let mut earlier = Sightings::default();
         loop {
             let mut survey = self.survey(plan).await?;
-            let (total, keys) = (survey.total(), survey.events.keys());
+            let total = survey.total();
+            let keys = survey.events.keys();
             if total.is_too_large() {
                 return Err(Failure::usage(format!(
                     "one erasure takes at most {IDS_MAX} flows: check the value, or erase some flows with --flow first"
@@ -85,12 +87,14 @@ impl<'a> Stores<'a> {
             }
             plan.query.flows.extend(total.flows);
             plan.query.events.extend(total.events);
-            (plan.keys, earlier) = (keys, survey.sightings);
+            plan.keys = keys;
+            earlier = survey.sightings;
         }
     }
 
     pub(super) async fn survey(&self, plan: &Plan) -> anyhow::Result<Survey> {
-        let (request, calls) = (Request { query: plan.query.clone(), order: None, cursor: None }, plan.visits(None));
+        let request = Request { query: plan.query.clone(), order: None, cursor: None };
+        let calls = plan.visits(None);
         let mut search = Search::within(&request, plan.scope())?;
         let ((services, seen), events) =
             tokio::join!(self.ask(&calls, |_| true), Events::find(self.broker, &self.kinds, &mut search));
@@ -109,7 +113,8 @@ impl<'a> Stores<'a> {
     /// still read them from.
     pub(super) async fn erase(&self, plan: &Plan, order: &Order, survey: &Survey) -> anyhow::Result<()> {
         const UNFINISHED: &str = "the erasure is unfinished";
-        let (records, visits) = (plan.records(order, &survey.events.for_the_record()?), plan.visits(Some(order)));
+        let records = plan.records(order, &survey.events.for_the_record()?);
+        let visits = plan.visits(Some(order));
         let mut progress = Progress::new("erasing in the services", (records.len() + visits.len()) as u64);
         for (call, done) in records.chunks(1).chain(visits.chunks(1)).zip(1..) {
             all_answered(&self.ask(call, |name| name != OBSERVER).await.0.missing, UNFINISHED)?;
@@ -125,7 +130,8 @@ impl<'a> Stores<'a> {
     async fn ask(&self, calls: &[Call], is_asked: impl Fn(&str) -> bool) -> (Asked<SearchResult>, Sightings) {
         let services = self.services.iter().filter(|service| is_asked(service));
         let answers = services.map(async |service| (service, self.all_pages(service, calls).await));
-        let (mut asked, mut sightings) = (Asked::without(Missing::default()), Sightings::default());
+        let mut asked = Asked::without(Missing::default());
+        let mut sightings = Sightings::default();
         for (service, answer) in join_all(answers).await {
             let found = answer.map(|(found, seen)| {
                 sightings.add(seen, &format!("{service}/"));
@@ -137,7 +143,8 @@ impl<'a> Stores<'a> {
     }
 
     async fn all_pages(&self, service: &str, calls: &[Call]) -> Result<(SearchResult, Sightings), RequestError> {
-        let (mut all, mut seen) = (SearchResult::default(), Sightings::default());
+        let mut all = SearchResult::default();
+        let mut seen = Sightings::default();
         for mut call in calls.iter().cloned() {
             loop {
                 match control::ask_at(self.broker, &erasure::subject(service), &call.to_json()).await? {

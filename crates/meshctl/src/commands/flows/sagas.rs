@@ -34,7 +34,8 @@ pub(super) async fn of(broker: &Broker, timeline: &ExactTimeline, declarations: 
         Some(Vec::from_iter(sagas.into_iter().map(|state| (entry.service.clone(), state))))
     });
     let states: Vec<_> = join_all(answers).await.into_iter().flatten().flatten().collect();
-    let (fields, mut values) = (&declarations.personal_fields, PersonalValues::for_masking());
+    let fields = &declarations.personal_fields;
+    let mut values = PersonalValues::for_masking();
     for json in timeline.bodies.values().map(Json::to_string).chain(states.iter().map(|(_, it)| it.state.clone())) {
         values.learn(json.as_bytes(), fields);
     }

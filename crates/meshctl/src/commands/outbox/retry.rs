@@ -54,7 +54,8 @@ impl Retry {
         let filter = RetryFilter { event_id: self.event_id, key: self.key, event_type: self.event_type };
         let requests = answered.into_keys().map(|service| (service, filter.clone())).collect();
         let (asked, mut work) = self.order.look::<Preview>(broker, requests, missing).await?;
-        let (previews, missing) = (Previews(asked.answered.into_values().collect()), asked.missing);
+        let previews = Previews(asked.answered.into_values().collect());
+        let missing = asked.missing;
         if self.order.dry_run {
             format.print(&previews)?;
             return missing.ended(Outcome::Yes);

@@ -12,14 +12,16 @@ use sqlx::{Connection, PgConnection};
 
 /// A table that the capture has only as it was later.
 pub(super) fn newer_table(service: &Service, table: &str) -> Missing {
-    let (name, (_, option)) = (&service.name, declaration(service, table, &[]));
+    let name = &service.name;
+    let (_, option) = declaration(service, table, &[]);
     let remedy = format!("replay with `--from {name}=DUMP`, or set `{option}` where {name} names that table");
     Missing::new(format!("the table {table} as {name} found it: its rows are as of the capture"), remedy)
 }
 
 /// A table that the capture does not have. Without a key, every handler would record all its rows, so that is never advised.
 pub(super) fn absent_table(service: &Service, table: &str, primary_key: &[String], flow: &Flow) -> Missing {
-    let (name, fields) = (&service.name, fields_of(flow));
+    let name = &service.name;
+    let fields = fields_of(flow);
     let keys = Vec::from_iter(primary_key.iter().filter_map(|it| Some((it.as_str(), field_for(table, it, &fields)?))));
     let mut remedy = format!("replay with `--from {name}=DUMP`");
     if !keys.is_empty() {

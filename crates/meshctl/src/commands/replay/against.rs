@@ -44,7 +44,8 @@ impl Comparison {
 
     /// Adds a file. The other build has run it twice, which shows the values that differ anyway.
     pub(super) fn add(&mut self, [other, again]: &[Written; 2], this: &Written) {
-        let (mut unstable, none) = (BTreeMap::<&String, Unstable>::new(), Rows::default());
+        let mut unstable = BTreeMap::<&String, Unstable>::new();
+        let none = Rows::default();
         for ((_, one), (_, again)) in other.iter().zip(again) {
             for ((service, one), again) in one.iter().zip(again.values()) {
                 unstable.entry(service).or_default().learn(one, again);
@@ -53,10 +54,11 @@ impl Comparison {
         for ((flow_id, other), (_, this)) in other.iter().zip(this) {
             self.flows += 1;
             for service in BTreeSet::from_iter(other.keys().chain(this.keys())) {
-                let ([old, new], unstable) =
-                    ([other, this].map(|it| it.get(service).unwrap_or(&none)), unstable.entry(service).or_default());
+                let [old, new] = [other, this].map(|it| it.get(service).unwrap_or(&none));
+                let unstable = unstable.entry(service).or_default();
                 if !old.equals(new, unstable) {
-                    let (other, this) = (old.without(new, unstable).lines(), new.without(old, unstable).lines());
+                    let other = old.without(new, unstable).lines();
+                    let this = new.without(old, unstable).lines();
                     self.differences.push(Difference { flow_id: *flow_id, service: service.clone(), other, this });
                 }
             }

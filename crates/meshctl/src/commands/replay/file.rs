@@ -79,7 +79,8 @@ impl<'a> FileReplay<'a> {
                 }
                 (Some(update), Some(mesh)) => {
                     update.finish(mesh.services())?;
-                    (report.updated, report.passed) = (true, true);
+                    report.updated = true;
+                    report.passed = true;
                 }
                 _ if number == 0 && !pass.noted.is_empty() => self.keep(&pass.noted),
                 _ => {}

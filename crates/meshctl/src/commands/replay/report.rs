@@ -155,7 +155,8 @@ impl FileReport {
     pub(super) fn add_run(&mut self, run: Run) {
         let passed = run.summary.differing == 0 && run.failed.is_empty();
         if self.runs == 0 || (!passed && (self.passed || self.summary.is_undecided())) {
-            (self.flows, self.summary) = (run.flows, run.summary);
+            self.flows = run.flows;
+            self.summary = run.summary;
         }
         self.seeds.extend(run.seed);
         self.failed_runs.extend(run.failed);

@@ -154,7 +154,8 @@ impl fmt::Display for RealValues<'_> {
 
 impl fmt::Display for StandaloneReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (rows, values) = (self.rows.values().sum::<usize>(), self.real_values.len());
+        let rows = self.rows.values().sum::<usize>();
+        let values = self.real_values.len();
         writeln!(f, "{}: the same without a dump; rows: {rows}, real values: {values}", Escaped(self.file.display()))
     }
 }

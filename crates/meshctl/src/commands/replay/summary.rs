@@ -151,7 +151,8 @@ impl fmt::Display for Summary {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "{}", self.headline())?;
         for Kind { count, change, first_in, example } in &self.kinds {
-            let ([captured, replayed], flows) = (example.values(), HumanCount(self.flows));
+            let [captured, replayed] = example.values();
+            let flows = HumanCount(self.flows);
             writeln!(f, "  {} of {flows} {}; first in {}", HumanCount(*count), Escaped(change), Escaped(first_in))?;
             writeln!(f, "    flow {}: {captured}, now {replayed}", example.flow_id)?;
         }

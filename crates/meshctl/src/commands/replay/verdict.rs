@@ -173,7 +173,8 @@ impl<'a> Evidence<'a> {
             }
             return;
         };
-        let (service, code) = (&first.service, self.code(captured, &first.service));
+        let service = &first.service;
+        let code = self.code(captured, &first.service);
         let start = self.inputs.get(service).map(|inputs| &inputs.start);
         report.reproduced = self.follows_from_file(&notes) || start.is_some_and(|it| notes.reproduced.contains(it));
         let is_lost_step = first.error.is_some() || ["type", "request"].contains(&first.field.as_str());

@@ -17,7 +17,9 @@ pub(super) async fn baseline(
     source: &Source,
     options: &Options,
 ) -> anyhow::Result<([Written; 2], Baseline)> {
-    let (header, mut first_runs, mut reproduced) = (source.header.as_ref(), HashMap::new(), Baseline::new());
+    let header = source.header.as_ref();
+    let mut first_runs = HashMap::new();
+    let mut reproduced = Baseline::new();
     let evidence = Evidence::new(None, servers.inputs(), header, None);
     let first =
         written(servers, source, options, |flow, replayed, _| drop(first_runs.insert(flow.id, replayed.flow))).await?;
@@ -41,7 +43,9 @@ pub(super) async fn written(
     options: &Options,
     mut inspect: impl FnMut(Flow, Replayed, &Services),
 ) -> anyhow::Result<Written> {
-    let (mut mesh, mut databases, mut written) = (servers.open().await?, Vec::new(), Written::new());
+    let mut mesh = servers.open().await?;
+    let mut databases = Vec::new();
+    let mut written = Written::new();
     for (service, url) in mesh.services().keys().filter_map(|it| Some((it.clone(), servers.superuser_url(it)?))) {
         let mut connection = PgConnection::connect(&url).await?;
         let reader = Reader::new(&mut connection).await?;

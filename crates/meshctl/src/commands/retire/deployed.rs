@@ -57,10 +57,12 @@ impl Deployed {
         &self,
         change: impl Fn(&mut Record, &mut [ContractFiles]) -> anyhow::Result<()>,
     ) -> anyhow::Result<Vec<Rewritten>> {
-        let (installed, mut all) = (&self.snapshot.installed, Vec::new());
+        let installed = &self.snapshot.installed;
+        let mut all = Vec::new();
         for before in &installed.0 {
             let stored = self.registry.contracts_of(&before.owner);
-            let (mut record, mut contracts) = (before.clone(), stored.to_vec());
+            let mut record = before.clone();
+            let mut contracts = stored.to_vec();
             change(&mut record, &mut contracts)?;
             if record == *before && contracts == stored {
                 continue;
@@ -82,7 +84,8 @@ impl Deployed {
     pub(super) async fn store(&self, rewritten: Vec<Rewritten>) -> anyhow::Result<()> {
         let mut expected = self.snapshot.installed.clone();
         for (mut record, contracts) in rewritten {
-            let (before, packed) = (self.snapshot.installed.record(&record.owner), Packed::new(&contracts)?);
+            let before = self.snapshot.installed.record(&record.owner);
+            let packed = Packed::new(&contracts)?;
             record.contracts = packed.as_ref().map(Packed::parts);
             record.succeed(before, Vec::new(), self.snapshot.at);
             anyhow::ensure!(

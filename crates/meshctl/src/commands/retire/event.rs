@@ -34,7 +34,8 @@ pub(super) struct Retirement {
 
 impl Retirement {
     pub(super) async fn plan(mesh: &Deployed, name: &Name, project: Option<Project>) -> anyhow::Result<(Self, Report)> {
-        let (event, publisher) = (name.event.as_str(), Roles::owner(&name.event));
+        let event = name.event.as_str();
+        let publisher = Roles::owner(&name.event);
         let project = project.filter(|project| project.service(publisher).is_ok());
         let own = project.as_ref().map(|it| ContractFiles::read(&it.name, &it.contracts)).transpose()?;
         let majors = name.majors(own.iter().chain(&mesh.contracts))?;

@@ -46,7 +46,8 @@ pub(super) fn verify(folder: &Path, place: &Place) -> anyhow::Result<()> {
     let name = place.server_name();
     let verified = || -> anyhow::Result<()> {
         #[expect(deprecated, reason = "the other provider is a large C library, and the NATS client uses this one")]
-        let (provider, mut roots) = (Arc::new(ring::default_provider()), RootCertStore::empty());
+        let provider = Arc::new(ring::default_provider());
+        let mut roots = RootCertStore::empty();
         read_pem(folder, authority)?.into_iter().try_for_each(|trusted| roots.add(trusted))?;
         let chain: Vec<CertificateDer<'_>> = read_pem(folder, server)?;
         let verifier = WebPkiServerVerifier::builder_with_provider(roots.into(), Arc::clone(&provider)).build()?;
@@ -116,6 +117,7 @@ fn parameters(subject: &str, names: Vec<String>) -> Result<CertificateParams, rc
     parameters.distinguished_name.push(DnType::CommonName, subject);
     let now = clock::now().as_offset();
     // The cluster's clocks may be behind this machine's.
-    (parameters.not_before, parameters.not_after) = (now - Duration::DAY, now + VALID_FOR);
+    parameters.not_before = now - Duration::DAY;
+    parameters.not_after = now + VALID_FOR;
     Ok(parameters)
 }

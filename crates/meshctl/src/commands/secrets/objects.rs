@@ -25,7 +25,8 @@ pub(super) fn list(keyring: &Keyring) -> anyhow::Result<Value> {
     items.push(object("ConfigMap", nats_namespace, "mesh-users", &json!({ "users.conf": users })));
 
     let read = |file: &str| renewal::read(&keyring.folder, file);
-    let ([authority, server, server_key], [routes, routes_key]) = (FOR_CLIENTS, FOR_ROUTES);
+    let [authority, server, server_key] = FOR_CLIENTS;
+    let [routes, routes_key] = FOR_ROUTES;
     for (name, certificate, key) in [("nats-tls", server, server_key), ("nats-routes", routes, routes_key)] {
         let data = Data::from([("tls.crt".to_owned(), read(certificate)?), ("tls.key".to_owned(), read(key)?)]);
         let mut secret = secret(nats_namespace, name, &data);

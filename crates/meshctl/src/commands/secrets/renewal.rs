@@ -48,7 +48,8 @@ fn phase(folder: &Path) -> Phase {
 
 /// Performs one step of a renewal. The last step can be repeated, since its output may not have been applied.
 pub(super) fn take(step: Step, folder: &Path, place: &Place) -> anyhow::Result<()> {
-    let (next, old) = (folder.join(NEXT), folder.join(OLD));
+    let next = folder.join(NEXT);
+    let old = folder.join(OLD);
     match (step, phase(folder)) {
         (Step::Add, Phase::Idle | Phase::Added) => {
             certificates::create_for_clients(&next, place)?;

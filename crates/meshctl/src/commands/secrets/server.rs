@@ -12,7 +12,8 @@ use super::{objects, renewal};
 
 /// Returns their folder. The paths in the configuration are relative to it, so that it can be copied to the server.
 pub(super) fn write(keyring: &Keyring) -> anyhow::Result<PathBuf> {
-    let (folder, [_, certificate, key]) = (keyring.folder.join("nats-server"), FOR_CLIENTS);
+    let folder = keyring.folder.join("nats-server");
+    let [_, certificate, key] = FOR_CLIENTS;
     let mut config = objects::authorization(keyring)?;
     config["port"] = 4222.into();
     // Monitoring has no authentication.

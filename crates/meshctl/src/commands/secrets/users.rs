@@ -35,7 +35,8 @@ pub(super) fn of_platform(project: &Project, namespace: &str) -> anyhow::Result<
 
 /// The users of a team's services, and its read-only user. Their permissions are derived here: the team's `users.json` could grant anything.
 pub(super) fn of_team(project: &Project, namespace: &str, without_helm: bool) -> anyhow::Result<Vec<Admitted>> {
-    let (declaration, catalogue) = (project.declaration()?, project.catalogue()?);
+    let declaration = project.declaration()?;
+    let catalogue = project.catalogue()?;
     let entry = |name: &String| {
         let found = catalogue.services.iter().find(|entry| entry.service == *name).cloned();
         found.ok_or_else(|| {

@@ -58,7 +58,8 @@ async fn absent(broker: &Broker, reply: &Reply<Subscribers>) -> anyhow::Result<V
     if declared.is_empty() {
         return Ok(Vec::new());
     }
-    let (replicas, mut absent) = (Replicas::of(broker, service).await?, Vec::new());
+    let replicas = Replicas::of(broker, service).await?;
+    let mut absent = Vec::new();
     // Where no replica has any subscriber, the program consumes without the runtime.
     for name in declared.into_keys().filter(|_| replicas.consuming() > 0) {
         let waiting =

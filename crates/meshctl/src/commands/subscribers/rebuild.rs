@@ -93,7 +93,9 @@ impl Arguments {
         const STEPS: u64 = 1_000;
         let request = ShowRequest { subscriber: self.named.subscriber.clone() };
         let mut bar = Progress::new("rebuilding", STEPS);
-        let (mut done, mut moved_at, mut reported) = (0, Instant::now(), None);
+        let mut done = 0;
+        let mut moved_at = Instant::now();
+        let mut reported = None;
         while moved_at.elapsed() < STALLED_AFTER {
             let trouble = match self.named.ask::<Shown>(broker, &request).await {
                 Ok(shown) if !shown.content.state.is_running() || shown.content.paused => return Ok(shown),

@@ -108,7 +108,8 @@ async fn a_reader_of_an_optional_field_may_come_first_and_then_keeps_the_field_a
 
 #[tokio::test]
 async fn a_revert_that_cuts_off_a_subscriber_fails_a_plan_and_passes_a_releases_check() {
-    let (world, as_release) = (World::new(&OPERATOR).await, "--owner helm/prod/travel");
+    let world = World::new(&OPERATOR).await;
+    let as_release = "--owner helm/prod/travel";
     for majors in [&[1][..], &[1, 2]] {
         publish(&world, majors);
         world.expect(0, "travel", &format!("streams apply {as_release}")).await;

@@ -90,8 +90,10 @@ async fn a_subscriber_stays_declared_through_a_rollback_and_a_second_rollout() {
     assert_eq!(declared(&world).await, with_added());
 
     fs::remove_file(world.path(ENTRY)).unwrap();
-    world
-        .edit(CONSUMER, |config| (config["filter_subjects"], config["description"]) = (json!([REQUESTED]), json!("x")));
+    world.edit(CONSUMER, |config| {
+        config["filter_subjects"] = json!([REQUESTED]);
+        config["description"] = json!("x");
+    });
     world.expect(0, "travel", "streams apply").await;
     assert_eq!(declared(&world).await, with_added(), "without a catalogue entry");
 }

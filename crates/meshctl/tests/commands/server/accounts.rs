@@ -25,9 +25,11 @@ async fn reply_subjects_do_no_damage_from_a_separate_account() {
 #[tokio::test]
 async fn replicas_share_wake_hints_and_pulls_within_their_account() {
     let nats = Nats::start(separate()).await.unwrap();
-    let (operator, payments) = (broker(&nats, OPERATOR).await, broker(&nats, "payments").await);
+    let operator = broker(&nats, OPERATOR).await;
+    let payments = broker(&nats, "payments").await;
     refuses(&operator, &payments).await;
-    let (inbox, mut subscriptions) = ("_INBOX_payments.shared", Vec::new());
+    let inbox = "_INBOX_payments.shared";
+    let mut subscriptions = Vec::new();
     let replicas = [payments, broker(&nats, "payments").await];
     for replica in &replicas {
         for (subject, messages) in [("mesh.wake.payments", 1), (inbox, 3)] {

@@ -75,7 +75,8 @@ async fn damage(operator: &Broker) -> BTreeSet<&'static str> {
 
 /// Tries the table through each of these servers, and waits until exactly the `expected` damage shows.
 pub(super) async fn try_table(nodes: &[Nats], expected: &[&str]) {
-    let (operator, orders) = (broker(&nodes[0], OPERATOR).await, broker(&nodes[0], "orders").await);
+    let operator = broker(&nodes[0], OPERATOR).await;
+    let orders = broker(&nodes[0], "orders").await;
     let mut requests = orders.client.subscribe(CONTROL).await.unwrap();
     prepare(&operator, &orders).await;
     for node in nodes {

@@ -25,7 +25,8 @@ pub(super) struct Provider {
 
 impl Provider {
     pub(super) async fn start() -> (Arc<Self>, SocketAddr) {
-        let (provider, listener) = (Arc::new(Self::default()), TcpListener::bind("127.0.0.1:0").await.unwrap());
+        let provider = Arc::new(Self::default());
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let collect = async |State(it): State<Arc<Self>>| it.has_traces.store(true, Ordering::Relaxed);
         let routes = Router::new().route("/charge/{id}/{key}", get(charge)).route("/v1/traces", post(collect));
         let address = listener.local_addr().unwrap();

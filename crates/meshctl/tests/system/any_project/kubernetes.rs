@@ -75,7 +75,8 @@ impl Platform {
 
     async fn connect(&self, seed: &str, user: &str) -> anyhow::Result<Broker> {
         let tls = NatsTls { nats_ca: Some(self.desk.path("keys/ca.crt")), ..NatsTls::default() };
-        let (nats_url, credentials) = (self.desk.url.clone(), Some(self.desk.path(seed)));
+        let nats_url = self.desk.url.clone();
+        let credentials = Some(self.desk.path(seed));
         Broker::connect(&Target { nats_url, credentials, tls, dev: None, origin: String::new() }, user).await
     }
 

@@ -29,7 +29,8 @@ pub(crate) struct Desk {
 
 impl Desk {
     pub(crate) async fn new() -> Self {
-        let (home, helm) = (tempfile::tempdir().unwrap(), Helm::find(HelmMajor::Four).await.unwrap());
+        let home = tempfile::tempdir().unwrap();
+        let helm = Helm::find(HelmMajor::Four).await.unwrap();
         let desk = Self { home, helm, objects: BTreeMap::new(), url: "tls://127.0.0.1:1".to_owned() };
         desk.expect(0, &format!("init travel --mesh {}", checkout("").display())).await;
         desk
@@ -100,7 +101,8 @@ impl Desk {
             let Some(volume) = volumes.find(|volume| volume["name"] == mount["name"]) else { continue };
             let sources = volume["projected"]["sources"].as_array().map_or(vec![volume], |all| all.iter().collect());
             for (path, bytes) in sources.into_iter().flat_map(|source| self.files(workload, source)) {
-                let (file, partial) = (folder.join(path), root.join("partial"));
+                let file = folder.join(path);
+                let partial = root.join("partial");
                 fs::create_dir_all(file.parent().unwrap()).unwrap();
                 fs::write(&partial, bytes).unwrap();
                 fs::rename(partial, file).unwrap();
@@ -127,7 +129,8 @@ impl Desk {
 
     /// Starts a container of `meshctl`.
     pub(crate) fn start(&self, workload: &Object, name: &str) -> ChildProcess {
-        let (root, container) = (self.mount(workload, name), workload.container(name));
+        let root = self.mount(workload, name);
+        let container = workload.container(name);
         let mut program = Program::new(name, MESHCTL).clear_env();
         for argument in container["args"].as_array().unwrap() {
             program = program.arg(below(&root, argument.as_str().unwrap()));

@@ -84,7 +84,8 @@ async fn a_consumer_that_is_resumed_before_the_reset_is_not_rewound() {
 #[tokio::test]
 async fn the_position_is_read_again_during_the_pause() {
     let (nats, operator) = applied().await;
-    let (orders, payments) = (broker(&nats, "orders").await, broker(&nats, "payments").await);
+    let orders = broker(&nats, "orders").await;
+    let payments = broker(&nats, "payments").await;
     for _ in 0..3 {
         publish_event(&orders, &operator, SUBJECT).await;
     }
@@ -105,7 +106,8 @@ async fn on_a_cluster_under_traffic_the_deliveries_before_and_after_a_rewind_do_
     let cluster = NatsCluster::start(3, options).await.unwrap();
     cluster.apply(Path::new(env!("CARGO_MANIFEST_DIR")).join("../../nats")).await.unwrap();
     let operator = broker(cluster.node(0), OPERATOR).await;
-    let (orders, payments) = (broker(cluster.node(1), "orders").await, broker(cluster.node(2), "payments").await);
+    let orders = broker(cluster.node(1), "orders").await;
+    let payments = broker(cluster.node(2), "payments").await;
     let mut events = consumer(&payments).await.messages().await.unwrap();
 
     let is_over = AtomicBool::new(false);

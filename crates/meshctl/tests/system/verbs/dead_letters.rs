@@ -39,7 +39,8 @@ pub(super) async fn decline(nats: &Nats, order_id: Uuid, body: Option<&str>) {
     let raw = message(&declined, System.draw_id()).unwrap();
     let mut headers = HeaderMap::new();
     raw.headers.into_iter().for_each(|(name, value)| headers.insert(name, value));
-    let (stream, body) = (jetstream::new(nats.admin().await.unwrap()), body.map_or(raw.body, Vec::from));
+    let stream = jetstream::new(nats.admin().await.unwrap());
+    let body = body.map_or(raw.body, Vec::from);
     stream.publish_with_headers(raw.subject, headers, body.into()).await.unwrap().await.unwrap();
 }
 
@@ -67,7 +68,8 @@ async fn doctor_and_flows_list_show_dead_letters_and_diverged_ones_fail_doctor()
     let mut config = Config::new(database.url().parse().unwrap(), nats.url());
     config.process.listen = ([127, 0, 0, 1], 0).into();
     let running = Running::start(service(), config).await.unwrap();
-    let (unreadable, healthy) = (place(&running).await, place(&running).await);
+    let unreadable = place(&running).await;
+    let healthy = place(&running).await;
     assert_eq!(until_reported(&caller, "none").await.0, "ok");
 
     // Both subscribers park it.

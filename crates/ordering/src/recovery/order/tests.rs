@@ -55,7 +55,8 @@ fn id(sequence: u64) -> Uuid {
 }
 
 fn lost((sequence, cause, key): (u64, Option<u64>, &str)) -> Lost {
-    let (id, causation_id) = (id(sequence), cause.map(id));
+    let causation_id = cause.map(id);
+    let id = id(sequence);
     Lost { sequence, position: None, id, occurrence: id, causation_id, emitter: "s".to_owned(), key: key.to_owned() }
 }
 
@@ -88,7 +89,8 @@ fn with_calls(
         standing: Standing::Acknowledged,
     };
     let work = Scripted { succeeds, done: Mutex::default(), held: Mutex::default() };
-    let (lost, missed) = (events.iter().copied().map(lost).collect(), deliveries.iter().map(missed).collect());
+    let lost = events.iter().copied().map(lost).collect();
+    let missed = deliveries.iter().map(missed).collect();
     let rest = redo(lost, missed, is_in_flight, &work).now_or_never().unwrap().unwrap();
     (work.done.into_inner().unwrap(), work.held.into_inner().unwrap(), rest.iter().map(|it| it.sequence).collect())
 }
@@ -150,7 +152,8 @@ fn the_events_of_one_request_are_one_step() {
 
 #[test]
 fn an_open_call_is_made_only_for_a_later_step_of_its_key_or_one_that_would_be_held() {
-    let (events, deliveries) = ([(10, Some(5), "b")], [(1, "a"), (2, "b"), (3, "a"), (4, "c"), (5, "b")]);
+    let events = [(10, Some(5), "b")];
+    let deliveries = [(1, "a"), (2, "b"), (3, "a"), (4, "c"), (5, "b")];
     let free = with_calls(&events, &deliveries, (&[1, 2], false), |_, _| true);
     assert_eq!(free, (vec![2, 4, 10], vec![], vec![1, 3]));
     let needs_it = |it, done: &[u64]| it != 10 || done.contains(&1);

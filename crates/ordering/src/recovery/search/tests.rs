@@ -69,12 +69,15 @@ fn recover(parts: u64, retried: &[u64], undo_key: fn(u64) -> String) -> (Vec<u64
         standing: Standing::Acknowledged,
     };
     let undo = |&part: &u64| {
-        let (sequence, causation_id) = (parts + 1 + part, Some(id(parts + 1)));
-        let (id, emitter) = (id(sequence), "s".to_owned());
+        let sequence = parts + 1 + part;
+        let causation_id = Some(id(parts + 1));
+        let id = id(sequence);
+        let emitter = "s".to_owned();
         Lost { sequence, position: None, id, occurrence: id, causation_id, emitter, key: undo_key(part) }
     };
     let work = Failing { undone: (1..=parts).filter(|part| !retried.contains(part)).collect(), ..Failing::default() };
-    let (lost, missed) = (work.undone.iter().map(undo).collect(), (1..=parts + 1).map(delivery).collect());
+    let lost = work.undone.iter().map(undo).collect();
+    let missed = (1..=parts + 1).map(delivery).collect();
     let rest = redo(lost, missed, false, &work).now_or_never().unwrap().expect("nothing is held");
     (rest.iter().map(|missed| missed.sequence).collect(), work.rehearsals.into_inner().unwrap())
 }

@@ -31,7 +31,8 @@ impl World {
 
     fn join(&mut self) {
         let are_others_pulling = self.replicas.iter().flatten().any(|replica| replica.share.buckets() > 0);
-        let (id, position) = (Uuid::from_u128(self.plan.rng.u128(..)), self.client().report_now().delivered);
+        let id = Uuid::from_u128(self.plan.rng.u128(..));
+        let position = self.client().report_now().delivered;
         self.pulls += 1;
         let share = Share::new(id, position, are_others_pulling, self.instant());
         self.replicas.push(Some(Replica::new(share, self.plan.window, self.pulls)));

@@ -56,7 +56,8 @@ impl World {
     pub(super) fn receive(&mut self, replica: &mut Replica, delivery: Delivery, is_redelivery: bool) {
         let sequence = delivery.position.sequence;
         let mut event = Event::read(self.broker.borrow_mut().at(sequence).key, sequence, self.plan.has_tenants);
-        (event.pull, event.is_redelivery) = (replica.pull, is_redelivery);
+        event.pull = replica.pull;
+        event.is_redelivery = is_redelivery;
         replica.share.deliver(delivery, || event, &mut replica.lanes, self.instant());
     }
 
@@ -72,7 +73,8 @@ impl World {
     /// Advances the replica's request by one round trip.
     pub(super) fn answer(&mut self, index: usize, replica: &mut Replica) {
         let Some(mut request) = replica.request.0.take() else { return };
-        let (is_slow, now) = (self.chance(self.plan.rates.slow_request), self.instant());
+        let is_slow = self.chance(self.plan.rates.slow_request);
+        let now = self.instant();
         if replica.pull.is_none() || (is_slow && self.chance(30)) {
             return replica.share.failed(&mut replica.lanes, now);
         }

@@ -16,7 +16,8 @@ impl World {
 
     pub(super) fn finish(&mut self, replica: &mut Replica, key: usize) -> Result<(), String> {
         let work = replica.running[key].take().expect("only running work ends");
-        let (head, rates) = (work.events()[0], self.plan.rates);
+        let head = work.events()[0];
+        let rates = self.plan.rates;
         let is_duplicate = self.broker.borrow_mut().at(head.sequence).is_settled;
         let fails = !is_duplicate && (self.chance(rates.handler_fails) || (self.has_failing_key() && key == 0));
         match work {

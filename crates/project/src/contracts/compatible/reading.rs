@@ -79,7 +79,8 @@ pub(super) fn differences(path: &str, reader: &Value, writer: &Value) -> Vec<Dif
     if reader == writer || reader.is_null() {
         return Vec::new();
     }
-    let (read, written) = (Alternatives::of(reader), Alternatives::of(writer));
+    let read = Alternatives::of(reader);
+    let written = Alternatives::of(writer);
     let mut found = other_keywords(path, reader, writer);
     for code in written.codes.iter().filter(|code| !read.codes.contains(code)) {
         let accepts =
@@ -147,9 +148,12 @@ fn satisfies(name: &str, reader: &Value, writer: &Value) -> bool {
 fn of_fields(path: &str, reader: &Value, writer: &Value) -> Vec<Difference> {
     let required =
         |schema: &Value| Vec::from_iter(list(schema, "required").iter().filter_map(Value::as_str).map(str::to_owned));
-    let (relied_on, guaranteed) = (required(reader), required(writer));
-    let (read, written) = (&reader["properties"], &writer["properties"]);
-    let (read_values, written_values) = (&reader["additionalProperties"], &writer["additionalProperties"]);
+    let relied_on = required(reader);
+    let guaranteed = required(writer);
+    let read = &reader["properties"];
+    let written = &writer["properties"];
+    let read_values = &reader["additionalProperties"];
+    let written_values = &writer["additionalProperties"];
     let mut found = Vec::new();
     for name in relied_on.iter().filter(|name| !guaranteed.contains(name)) {
         let kind = if written.get(name).is_some() { Kind::Optional } else { Kind::Missing };

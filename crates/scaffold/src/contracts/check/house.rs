@@ -39,7 +39,8 @@ pub(super) fn check(file: &SchemaFile) -> Vec<(String, Finding)> {
 /// Replaces the warnings about missing descriptions with the first, which counts the others. An adopted application has dozens.
 pub(super) fn with_undescribed_folded(mut findings: Vec<Finding>) -> Vec<Finding> {
     let mut undescribed = Vec::from_iter(findings.extract_if(.., |finding| finding.detail.ends_with(UNDESCRIBED)));
-    let (count, schemas) = (undescribed.len(), BTreeSet::from_iter(undescribed.iter().map(|it| &it.subject)).len());
+    let count = undescribed.len();
+    let schemas = BTreeSet::from_iter(undescribed.iter().map(|it| &it.subject)).len();
     undescribed.truncate(1);
     if count > 1 {
         undescribed[0].detail += &format!(", as the first of {count} events and fields in {schemas} schema(s)");

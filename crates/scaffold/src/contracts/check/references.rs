@@ -110,7 +110,8 @@ fn newest(folder: &ContractFolder) -> impl Iterator<Item = &SchemaFile> {
 
 /// Checks the keyword `x-event`.
 fn about(file: &SchemaFile, folder: &ContractFolder) -> Vec<Problem> {
-    let (about, mut problems) = (&file.schema["x-event"], Vec::new());
+    let about = &file.schema["x-event"];
+    let mut problems = Vec::new();
     for key in keys(about).filter(|key| !EVENT_KEYS.contains(&key.as_str())) {
         problems.push((
             KEY,
@@ -195,7 +196,8 @@ fn words(root: &Value) -> Vec<Problem> {
 
 /// A schema and those inside it, each with its JSON Pointer.
 fn subschemas(root: &Value) -> Vec<(String, &Value)> {
-    let (mut pending, mut found) = (vec![(String::new(), root)], Vec::new());
+    let mut pending = vec![(String::new(), root)];
+    let mut found = Vec::new();
     while let Some((pointer, schema)) = pending.pop() {
         for group in ["properties", "$defs"] {
             let named = schema[group].as_object().into_iter().flatten();

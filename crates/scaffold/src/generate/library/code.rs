@@ -159,7 +159,8 @@ impl<'a> Code<'a> {
 
     /// Finds a consumed event. Of another project's event the service gets a copy of the schema, from which `sync` makes a type.
     pub(super) fn consumed(&self, changes: &mut Changes, source: &Source) -> anyhow::Result<Named> {
-        let (Service { name: service, directory, types, .. }, project) = (self.service, self.project);
+        let Service { name: service, directory, types, .. } = self.service;
+        let project = self.project;
         let FoundEvent { event_type, schema, .. } = source.find(project)?;
         if types::is_of_package(project, directory, &event_type) {
             let name = types::plain_name(&event_type);

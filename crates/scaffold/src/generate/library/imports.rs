@@ -45,7 +45,8 @@ pub(super) fn parse(language: Language, text: &str) -> Vec<Import> {
         };
         let names = names.split([',', open, close]).map(str::trim).filter(|name| !name.is_empty());
         let is_plain = ["//", "/*", "#"].iter().all(|comment| !statement.contains(comment));
-        let (module, names) = (module.to_owned(), names.map(str::to_owned).collect());
+        let module = module.to_owned();
+        let names = names.map(str::to_owned).collect();
         Some(Import { module, names, lines: start..start + length + 1, is_plain })
     };
     (0..lines.len()).filter_map(import).collect()
@@ -71,7 +72,8 @@ pub(super) fn local(import: &str) -> &str {
 
 /// Imports `name`, unless the file does already.
 pub(super) fn add(language: Language, text: &str, module: &str, name: &str) -> String {
-    let (imports, mut lines) = (parse(language, text), Vec::from_iter(text.lines().map(str::to_owned)));
+    let imports = parse(language, text);
+    let mut lines = Vec::from_iter(text.lines().map(str::to_owned));
     if imports.iter().flat_map(|import| &import.names).any(|imported| local(imported) == local(name)) {
         return text.to_owned();
     }
@@ -125,8 +127,8 @@ fn section(language: Language, module: &str) -> u8 {
 fn statement<'a>(language: Language, module: &str, names: impl IntoIterator<Item = &'a str>) -> String {
     // Constants, then classes, then functions, as isort has them.
     let rank = |name: &&str| {
-        let (is_constant, is_class) =
-            (name.len() > 1 && *name == name.to_uppercase(), name.starts_with(char::is_uppercase));
+        let is_constant = name.len() > 1 && *name == name.to_uppercase();
+        let is_class = name.starts_with(char::is_uppercase);
         (!is_constant, !is_class, name.to_lowercase())
     };
     let mut names = Vec::from_iter(BTreeSet::from_iter(names));
@@ -186,10 +188,12 @@ mod tests {
     fn any_names_are_imported_once_and_the_code_stays() {
         let mut random = fastrand::Rng::with_seed(63);
         for language in [Python, TypeScript].repeat(20) {
-            let (mut text, mut expected) = ("\ncode()\n".to_owned(), BTreeSet::new());
+            let mut text = "\ncode()\n".to_owned();
+            let mut expected = BTreeSet::new();
             for _ in 0..30 {
                 let number = random.usize(..40);
-                let (module, name) = (["uuid", "sagamesh", "events"][number % 3], format!("ARatherLongName{number}"));
+                let module = ["uuid", "sagamesh", "events"][number % 3];
+                let name = format!("ARatherLongName{number}");
                 text = add(language, &text, module, &name);
                 expected.insert((module.to_owned(), name));
             }

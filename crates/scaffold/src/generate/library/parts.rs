@@ -48,7 +48,8 @@ impl Code<'_> {
         (key, shape): (&str, &Value),
         role: Option<&str>,
     ) -> anyhow::Result<Named> {
-        let (camel, is_python) = (name.camel(), self.language == Language::Python);
+        let camel = name.camel();
+        let is_python = self.language == Language::Python;
         if !is_identifier(key) {
             return Err(Failure::usage(format!("{key:?} cannot name a key here: use letters, digits and _")));
         }
@@ -92,7 +93,9 @@ impl Code<'_> {
         name: &Name,
         source: &Source,
     ) -> anyhow::Result<()> {
-        let (event, kebab, text) = (self.consumed(changes, source)?, name.kebab(), changes.text(&self.file)?);
+        let event = self.consumed(changes, source)?;
+        let kebab = name.kebab();
+        let text = changes.text(&self.file)?;
         if self.language == Language::Python {
             self.check_name(changes, name.snake())?;
         }

@@ -30,16 +30,19 @@ impl Code<'_> {
         // The steps read each key as an attribute, which Python respells and TypeScript does not.
         let is_attribute = |key: &str| is_identifier(self.attribute(key).trim_start_matches(['_', '$']));
         if let Some(event) = consumed.iter().find(|event| !is_attribute(event.key())) {
-            let (key, event) = (event.key(), event.name());
+            let key = event.key();
+            let event = event.name();
             return Err(Failure::usage(format!("the key {key:?} of {event} is no identifier: add its step by hand")));
         }
-        let (start, (parts, failures)) = (&consumed[0], consumed[1..].split_at(joined));
+        let start = &consumed[0];
+        let (parts, failures) = consumed[1..].split_at(joined);
         let revoked = Vec::from_iter(parts.iter().map(|part| format!("{camel}Revoked{}", part.name())));
         let mut used = consumed.clone();
         for event in
             ["Expired", "Completed", "Cancelled"].map(|ending| format!("{camel}{ending}")).iter().chain(&revoked)
         {
-            let (event, key) = (Name::of_saga_event(event)?, start.key());
+            let event = Name::of_saga_event(event)?;
+            let key = start.key();
             used.push(self.event(changes, &event, (key, &start.schema["properties"][key]), None)?);
         }
         let expired = Named { schema: start.schema.clone(), ..used[consumed.len()].clone() };
@@ -62,7 +65,8 @@ impl Code<'_> {
         ];
         self.add(changes, &self.file, &self.snippet("saga", &values)?, &used)?;
         self.add_test(changes, name, &self.snippet("saga_test", &values)?, &used, &[&exported]);
-        let (path, revoked) = (self.relative(&self.file), revoked.join(", "));
+        let path = self.relative(&self.file);
+        let revoked = revoked.join(", ");
         changes.next = format!("Next: set the deadline in {path}, and undo each part in a subscriber of {revoked}.");
         Ok(())
     }

@@ -15,7 +15,8 @@ pub(super) async fn read(address: &str, base: &Path) -> anyhow::Result<ContractF
     let (url, fragment) = address.split_once('#').unwrap_or((address, ""));
     let (reference, folder) = fragment.split_once(':').unwrap_or((fragment, ""));
     let reference = if reference.is_empty() { "HEAD" } else { reference };
-    let (checkout, shown) = (tempfile::tempdir()?, without_secret(address));
+    let checkout = tempfile::tempdir()?;
+    let shown = without_secret(address);
     let steps: [&[&str]; 3] = [
         &["init", "--quiet", "--template="],
         &["fetch", "--quiet", "--depth=1", "--", url, reference],

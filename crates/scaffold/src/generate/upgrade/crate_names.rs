@@ -126,7 +126,8 @@ fn find_paths(tokens: TokenStream, name: &str, paths: &mut Vec<Range<usize>>) {
     let is_colon = |token: &TokenTree| matches!(token, TokenTree::Punct(mark) if mark.as_char() == ':');
     let is_use = |token: &TokenTree| matches!(token, TokenTree::Ident(word) if word == "use");
     for (index, token) in tokens.iter().enumerate() {
-        let (before, after) = (&tokens[..index], &tokens[index + 1..]);
+        let before = &tokens[..index];
+        let after = &tokens[index + 1..];
         match token {
             TokenTree::Group(group) => find_paths(group.stream(), name, paths),
             TokenTree::Ident(word) if word == name => {

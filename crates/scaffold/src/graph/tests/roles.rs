@@ -8,7 +8,9 @@ use super::*;
 /// `event => event event`. The effect `x` is undone by `unx`.
 fn service(lines: &str) -> (Catalogue, Roles) {
     let qualified = |names: &str| Vec::from_iter(names.split_whitespace().map(|name| format!("a.{name}")));
-    let (mut events, mut actions, mut reactions) = (Vec::new(), Vec::new(), Vec::new());
+    let mut events = Vec::new();
+    let mut actions = Vec::new();
+    let mut reactions = Vec::new();
     let mut roles = Roles::default();
     for line in lines.split("; ") {
         if let Some((name, emits)) = line.split_once(" -> ") {

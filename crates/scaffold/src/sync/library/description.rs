@@ -135,7 +135,8 @@ fn events(
         let versions = events.iter().filter(|other| other.entry.event_type.same_event(&event.entry.event_type));
         let known: BTreeSet<&str> = versions.flat_map(|other| fields(&other.schema)).collect();
         if let Some(field) = event.personal.iter().find(|field| !known.contains(field.as_str())) {
-            let (name, advice) = (&event.entry.event_type, advice(field, known));
+            let name = &event.entry.event_type;
+            let advice = advice(field, known);
             return Err(format!("the event {name}: `{field}` is personal, and is no field: {advice}"));
         }
     }
@@ -174,7 +175,8 @@ fn event(service: &str, table: Table, earlier: &Earlier<'_>, tried: &mut Tried) 
     if outcome.is_empty() {
         outcome.push(OutcomeKind::Note);
     }
-    let (name, revision) = (event_type.to_string(), revision.map_or(1, NonZeroU16::get));
+    let name = event_type.to_string();
+    let revision = revision.map_or(1, NonZeroU16::get);
     schema["$id"] = json!(format!("urn:mesh:schema:{}:{}:{revision}", event_type.qualified_name(), event_type.major));
     schema["$schema"] = json!("https://json-schema.org/draft/2020-12/schema");
     schema["title"] = json!(event_type.name.to_upper_camel_case());

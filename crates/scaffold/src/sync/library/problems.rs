@@ -52,7 +52,8 @@ impl Earlier<'_> {
 
 /// Returns the warnings, or the refusal. Advice is given once, when `is_old` does not hold yet.
 pub(super) fn judge(problems: &[Problem], is_old: impl Fn(&Problem) -> bool) -> Result<Vec<String>, String> {
-    let (mut warnings, mut refused) = (Vec::new(), Vec::new());
+    let mut warnings = Vec::new();
+    let mut refused = Vec::new();
     for problem in problems {
         match (problem.advice, is_old(problem)) {
             (false, false) => refused.push(problem.to_string()),

@@ -67,7 +67,8 @@ fn is_same_object(one: &Value, other: &Value) -> bool {
 
 fn as_one_object(schema: &Value) -> Option<Value> {
     let parts = schema["allOf"].as_array().map_or(std::slice::from_ref(schema), Vec::as_slice);
-    let (mut fields, mut required) = (Map::new(), BTreeSet::new());
+    let mut fields = Map::new();
+    let mut required = BTreeSet::new();
     for part in parts {
         fields.extend(part["properties"].as_object()?.clone());
         required.extend(part["required"].as_array().into_iter().flatten().filter_map(Value::as_str));
@@ -140,13 +141,15 @@ mod tests {
         assert!(is_same(&intersection, &both(json!(["a", "b"]))));
         assert!(!is_same(&intersection, &both(json!(["a"]))));
 
-        let (wide, narrow) = (json!({ "pattern": TIGHTENED[0].0 }), json!({ "pattern": TIGHTENED[0].1 }));
+        let wide = json!({ "pattern": TIGHTENED[0].0 });
+        let narrow = json!({ "pattern": TIGHTENED[0].1 });
         assert!(is_same(&wide, &narrow) && !is_same(&narrow, &wide));
     }
 
     #[test]
     fn another_way_to_state_the_length_is_no_change_and_another_length_is_one() {
-        let (silent, pydantic) = (json!({}), json!({ "minItems": 2, "maxItems": 2 }));
+        let silent = json!({});
+        let pydantic = json!({ "minItems": 2, "maxItems": 2 });
         let zod = json!({ "minItems": 2, "maxItems": 2, "items": false });
         let rest = json!({ "items": { "type": "string" } });
         let stated_rest = json!({ "minItems": 2, "items": { "type": "string" } });

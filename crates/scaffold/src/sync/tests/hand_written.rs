@@ -237,7 +237,8 @@ fn the_values_for_helm_carry_the_schemas_to_the_sidecar() {
 fn the_contract_check_finds_an_unsynced_service_and_a_misspelt_need() {
     let notes = Notes::synced();
     let found = || {
-        let (project, files) = (notes.project(), ContractFiles::read("notes", &notes.project().contracts).unwrap());
+        let project = notes.project();
+        let files = ContractFiles::read("notes", &notes.project().contracts).unwrap();
         let folder = ContractFolder::of(&files).unwrap();
         let findings =
             [unsynced::check(&project, &folder.catalogue).unwrap(), references::needs(&files, &folder)].concat();

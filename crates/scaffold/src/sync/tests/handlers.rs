@@ -123,7 +123,8 @@ fn an_operation_may_change_its_route_but_not_its_name() {
 fn a_cron_schedule_keeps_its_name() {
     let mut travel = Travel::synced();
     let schedule = |travel: &mut Travel, name: &str| {
-        (travel.code[1]["actions"][0]["name"], travel.code[1]["crons"]) = (json!(name), json!([name]));
+        travel.code[1]["actions"][0]["name"] = json!(name);
+        travel.code[1]["crons"] = json!([name]);
     };
     schedule(&mut travel, "nightly");
     travel.sync().unwrap();

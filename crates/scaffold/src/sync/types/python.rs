@@ -27,7 +27,8 @@ pub(super) fn module(head: &str, declarations: &[Declaration<'_>]) -> String {
     let mut module = Module::default();
     module.names.extend(declarations.iter().map(|it| it.name.clone()).chain(RESERVED.map(str::to_owned)));
     for Declaration { name, event_type, key, body } in declarations {
-        let (base, major) = (module.import("sagamesh", "Event"), event_type.major);
+        let base = module.import("sagamesh", "Event");
+        let major = event_type.major;
         let [service, event, key] = [event_type.domain.as_str(), event_type.name.as_str(), key].map(quoted);
         module.class(name, &format!("{base}, service={service}, name={event}, key={key}, major={major}"), body);
     }
@@ -89,7 +90,8 @@ impl Module {
             Shape::List(item) => format!("list[{}]", self.annotation(class, item)),
             Shape::Map(value) => format!("dict[str, {}]", self.annotation(class, value)),
             Shape::Object(object) => {
-                let (name, base) = (unique(class.to_owned(), &mut self.names), self.import("sagamesh", "Model"));
+                let name = unique(class.to_owned(), &mut self.names);
+                let base = self.import("sagamesh", "Model");
                 self.class(&name, &base, object);
                 name
             }

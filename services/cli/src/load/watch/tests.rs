@@ -48,7 +48,8 @@ async fn store(broker: &Broker, order_id: Uuid) {
 async fn a_reader_that_loses_its_consumer_receives_no_older_events() {
     let nats = Nats::start(NatsOptions::new()).await.unwrap();
     nats.apply(Path::new(env!("CARGO_MANIFEST_DIR")).join("../../nats")).await.unwrap();
-    let (tls, origin) = (NatsTls::default(), "the test".to_owned());
+    let tls = NatsTls::default();
+    let origin = "the test".to_owned();
     let target = Target { nats_url: nats.url(), credentials: None, tls, dev: None, origin };
     let broker = Broker::connect(&target, OPERATOR).await.unwrap();
     let [before, after] = [1, 2].map(Uuid::from_u128);

@@ -46,7 +46,8 @@ struct Effects {
 
 /// Runs `inputs` through the table, with a stock that can or cannot serve the order.
 fn run(inputs: &[Input], stocked: bool) -> Effects {
-    let (mut reservation, mut effects) = (None, Effects::default());
+    let mut reservation = None;
+    let mut effects = Effects::default();
     for input in inputs {
         reservation = match on(reservation.as_ref(), input) {
             Decision::Note(demand) => Some(Reservation::Noted(demand)),

@@ -37,7 +37,8 @@ async fn lists_page_in_byte_order_through_everything_once() {
     for name in ["b", "a", "B", "a.1", "0"] {
         counted(&mut *connection, name, 1).await;
     }
-    let (mut seen, mut after) = (Vec::new(), String::new());
+    let mut seen = Vec::new();
+    let mut after = String::new();
     loop {
         let page = list(&mut *connection, &after, 2).await.unwrap();
         seen.extend(page.iter().map(|stock| stock.sku.to_string()));
@@ -82,7 +83,8 @@ async fn the_table_itself_refuses_an_oversell() {
 async fn locked_stock_makes_others_wait() {
     let database = database().await;
     counted(&mut database.pool().acquire().await.unwrap(), "cup", 5).await;
-    let (cup, one) = (sku("cup"), demand(&[("cup", 1)]));
+    let cup = sku("cup");
+    let one = demand(&[("cup", 1)]);
     let mut first = impatient(&database).await;
     assert!(lock(&mut *first, &cup).await.unwrap().is_some());
     assert_eq!(violation(lock_demanded(&mut *impatient(&database).await, &one).await).0, "55P03");

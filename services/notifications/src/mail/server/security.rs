@@ -10,7 +10,8 @@ use url::Url;
 /// The default port and the TLS mode for a URL with the parameters `tls` and `ca`. A password leaves this machine only over
 /// verified TLS, unless `tls=off` is given.
 pub(super) fn of(url: &Url, host: &str) -> anyhow::Result<(u16, Tls)> {
-    let (mut wanted, mut authorities) = (None, None);
+    let mut wanted = None;
+    let mut authorities = None;
     for (name, value) in url.query_pairs() {
         match &*name {
             "tls" => wanted = Some(value),

@@ -71,7 +71,8 @@ fn any_input_sequence_charges_and_refunds_at_most_once() {
             for code in 0..3_usize.pow(length) {
                 let sequence: Vec<Input> =
                     (0..length).map(|digit| inputs()[code / 3_usize.pow(digit) % 3].0.clone()).collect();
-                let (mut payment, mut moves) = (None, Vec::new());
+                let mut payment = None;
+                let mut moves = Vec::new();
                 for input in &sequence {
                     let (next, moved) = after(payment, &on(payment.as_ref(), input.clone()), funds);
                     payment = next;

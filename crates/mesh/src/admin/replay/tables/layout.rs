@@ -132,10 +132,12 @@ impl Layout {
             "#,
             self.name
         );
-        let (name, id) = (self.name, list(self.key_columns(), str::to_owned));
+        let name = self.name;
+        let id = list(self.key_columns(), str::to_owned);
         let given = format!("json_populate_recordset(null::{name}, $1::json)");
         for index in indexes.fetch_all(&mut *db).await? {
-            let (key, condition) = (index.key, index.condition);
+            let key = index.key;
+            let condition = index.condition;
             let delete = format!(
                 "delete from {name} where {condition} and ({key}) in (select {key} from {given} where {condition})
                                       and ({id}) not in (select {id} from {given})"
@@ -181,7 +183,9 @@ pub(super) async fn upsert_all(db: &mut PgConnection, tables: &[(&Layout, Vec<Ro
     if tables.is_empty() {
         return Ok(());
     }
-    let (mut db, mut upserts, mut arrays) = (db.begin().await?, Vec::new(), Vec::new());
+    let mut db = db.begin().await?;
+    let mut upserts = Vec::new();
+    let mut arrays = Vec::new();
     for (layout, rows) in &tables {
         layout.force_row_security(&mut db, false).await?;
         layout.make_room(&mut db, rows).await?;

@@ -136,7 +136,8 @@ proptest! {
 async fn a_ca_file_is_used_in_every_verifying_mode_and_refused_with_a_byte_order_mark() {
     let postgres = Postgres::start(PostgresOptions::new().without_fsync().mutual_tls()).await.unwrap();
     postgres.create_role_database("orders", "orders").await.unwrap();
-    let (ours, folder) = (postgres.tls_files().unwrap(), sagamesh_testkit::scratch::dir("marked").unwrap());
+    let ours = postgres.tls_files().unwrap();
+    let folder = sagamesh_testkit::scratch::dir("marked").unwrap();
     let saved = |mark: &str, path: &std::path::Path| {
         let copy = folder.path().join(path.file_name().unwrap());
         std::fs::write(&copy, format!("{mark}{}", std::fs::read_to_string(path).unwrap().replace('\n', "\r\n")))

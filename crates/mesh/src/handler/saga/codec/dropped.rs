@@ -16,7 +16,8 @@ const PROBE: &str = "mesh.probe";
 pub(super) fn field<S: Serialize + DeserializeOwned>(json: &str, state: &S) -> Option<String> {
     let written = serde_json::to_string(state).ok().filter(|written| written != json)?;
     let exact = |json: &str| Json::parse(json.as_bytes()).ok().map(|json| from_json(&json));
-    let (stored, mut missing) = (exact(json)?, BTreeMap::new());
+    let stored = exact(json)?;
+    let mut missing = BTreeMap::new();
     find_missing(&stored, &exact(&written)?, "", &mut missing);
     // A field is also missing if it is read under an alias, or is skipped when empty. Those do not take just any value.
     let is_ignored = |pointer: &String| {

@@ -31,7 +31,8 @@ pub(super) fn may_return_rows(sql: &str) -> bool {
 
 /// The words outside of parentheses and comments. Quoted text is one word, with its quotes.
 fn outer_words(mut sql: &str) -> Option<Vec<&str>> {
-    let (mut words, mut depth) = (Vec::new(), 0_usize);
+    let mut words = Vec::new();
+    let mut depth = 0_usize;
     while let Some(first) = sql.chars().next() {
         let (token, rest) = sql.split_at(token_length(sql, first)?);
         match first {

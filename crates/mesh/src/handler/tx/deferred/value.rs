@@ -92,7 +92,8 @@ fn float(number: impl std::fmt::LowerExp) -> Option<String> {
 
 /// The digits have base 10,000, and the first stands `weight` places before the units. `scale` decimal places are kept.
 fn numeric(mut bytes: &[u8]) -> Option<String> {
-    let (count, weight) = (bytes.try_get_u16().ok()?, i32::from(bytes.try_get_i16().ok()?));
+    let count = bytes.try_get_u16().ok()?;
+    let weight = i32::from(bytes.try_get_i16().ok()?);
     let sign = match bytes.try_get_u16().ok()? {
         0 => "",
         0x4000 => "-",
@@ -127,7 +128,11 @@ fn timestamp(bytes: &[u8]) -> Option<String> {
 /// no exact text: under `array_nulls = off`, PostgreSQL reads `NULL` as a string.
 fn array(mut bytes: &[u8], element: &Known) -> Option<String> {
     let mut next = || bytes.try_get_u32().ok();
-    let (dimensions, _has_nulls, oid, count, first_index) = (next()?, next()?, next()?, next()?, next()?);
+    let dimensions = next()?;
+    let _has_nulls = next()?;
+    let oid = next()?;
+    let count = next()?;
+    let first_index = next()?;
     if (dimensions, oid, first_index) != (1, element.oids[0], 1) {
         return None;
     }

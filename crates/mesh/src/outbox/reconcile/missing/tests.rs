@@ -14,7 +14,8 @@ fn sent(stream_sequence: i64, stream_created: OffsetDateTime) -> Sent {
 #[test]
 fn sequences_outside_the_stream_need_no_lookup() {
     let state = stream_of(10, 20);
-    let (young, old) = (CREATED, CREATED + time::Duration::SECOND);
+    let young = CREATED;
+    let old = CREATED + time::Duration::SECOND;
     let other = CREATED + time::Duration::SECOND;
     assert_eq!(judge(state, young, &sent(21, CREATED)), Some(false), "beyond the end of the stream");
     assert_eq!(judge(state, old, &sent(9, CREATED)), Some(true), "expired, which is no loss");

@@ -75,7 +75,8 @@ async fn acknowledged_rows_leave_only_under_the_lease_under_which_they_were_read
 async fn refusals_and_dead_rows_are_recorded_only_under_their_lease() {
     let database = outbox().await;
     let pool = database.pool();
-    let (current, stale) = (rows(&database, EPOCH).await, rows(&database, EPOCH - 1).await);
+    let current = rows(&database, EPOCH).await;
+    let stale = rows(&database, EPOCH - 1).await;
     count_refusal(pool, OWNER, &stale[0], "stale").await.unwrap();
     move_dead(pool, OWNER, &stale[0], "stale").await.unwrap();
     move_dead(pool, Uuid::from_u128(2), &current[0], "another owner").await.unwrap();

@@ -130,7 +130,8 @@ impl StoredEntry<Letter> {
 
     pub(in crate::store::kv) fn candidate(&self) -> Candidate<'_> {
         let Letter { subscriber, reason, state, event_type, partition_key, .. } = &self.value;
-        let (flow, event_id) = (self.value.correlation_id, self.value.event_id);
+        let flow = self.value.correlation_id;
+        let event_id = self.value.event_id;
         Candidate { id: self.id(), subscriber, reason, state, event_type, key: partition_key, flow, event_id }
     }
 

@@ -130,7 +130,10 @@ impl Job {
             });
         }
         match outcome {
-            Outcome::Redriven => (self.failures_in_row, self.last_signature) = (0, None),
+            Outcome::Redriven => {
+                self.failures_in_row = 0;
+                self.last_signature = None;
+            }
             Outcome::Failed { signature, .. } => self.count_failure(signature, now),
             _ => {}
         }
@@ -152,7 +155,9 @@ impl Job {
     /// Ends it, unless it has ended.
     pub(super) fn end(&mut self, state: State, why: Option<String>, now: Timestamp) {
         if self.is_running() {
-            (self.state, self.stop_reason, self.finished_at) = (state, why, Some(now));
+            self.state = state;
+            self.stop_reason = why;
+            self.finished_at = Some(now);
         }
     }
 
@@ -228,7 +233,8 @@ mod tests {
 
     fn member() -> Member {
         let name = "send-note.k.1".to_owned();
-        let (place, subscriber) = (format!("dead.{name}"), "send-note".to_owned());
+        let place = format!("dead.{name}");
+        let subscriber = "send-note".to_owned();
         Member { id: 17, place, revision: 17, name, event_id: Uuid::from_u128(3), subscriber }
     }
 

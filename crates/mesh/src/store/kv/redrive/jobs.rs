@@ -160,7 +160,8 @@ impl KvRedriver {
     }
 
     async fn write(&self, job: &mut LeasedJob, changed: Job) -> Result<(), KvError> {
-        (job.entry, job.written) = (self.jobs.write(&job.entry, changed).await?, Instant::now());
+        job.entry = self.jobs.write(&job.entry, changed).await?;
+        job.written = Instant::now();
         Ok(())
     }
 

@@ -85,7 +85,8 @@ impl KvRedriver {
                     if !has_room(tasks, soft).await {
                         return Ok(true);
                     }
-                    let (redriver, soft) = (Arc::clone(self), soft.clone());
+                    let redriver = Arc::clone(self);
+                    let soft = soft.clone();
                     tasks.spawn(key.clone(), async move {
                         redriver.engine.run_and_record_health(TASK, redriver.run_key(&key, first, &soft)).await;
                     });

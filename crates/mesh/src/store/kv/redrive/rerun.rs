@@ -87,7 +87,8 @@ impl KvRedriver {
         // A dead letter is written before its mark in the inbox, and the mark may be missing until the message is redelivered.
         let awaits_mark = job.is_none() && self.now().as_offset() - stored.kept_at() < REMEMBERED;
         let requeued = Requeued { subscriber: subscriber.name(), event_id, read_as, counted, redrive, awaits_mark };
-        let (id, key) = (stored.id(), partition_key);
+        let id = stored.id();
+        let key = partition_key;
         let run = |attempt| Rerun { id, letter: (), subscriber, event_id, read_as, key, reason, attempt, job };
         // The permit is held until the run has ended.
         let mut permit = None;
@@ -144,7 +145,8 @@ impl KvRedriver {
             if self.is_running(&letter.value, read_as).await? {
                 return Ok(refused("its handler is running"));
             }
-            let (by, reason) = (job.requested_by.clone(), job.reason.clone());
+            let by = job.requested_by.clone();
+            let reason = job.reason.clone();
             match self.letters().rewrite(&letter, &letter.discarded(Discarded { at: self.now(), by, reason })).await {
                 Err(KvError::Conflict { .. }) => return Ok(refused("it changed after it was shown")),
                 written => written?,

@@ -179,7 +179,8 @@ pub(crate) async fn run(tx: &mut Tx, part: Part, units: &[Unit]) -> Result<Vec<H
 }
 
 fn claimant(unit: &Unit) -> Claimant<'_> {
-    let (subscriber, key) = (unit.subscriber.name(), unit.incoming.key());
+    let subscriber = unit.subscriber.name();
+    let key = unit.incoming.key();
     Claimant { event_id: unit.incoming.id(), subscriber, key, content: unit.incoming.content() }
 }
 

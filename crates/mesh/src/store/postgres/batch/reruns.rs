@@ -76,7 +76,8 @@ impl Group {
                 Writes::AtOnce => Vec::new(),
             };
         }
-        let (mut before, mut after) = (Vec::new(), Vec::new());
+        let mut before = Vec::new();
+        let mut after = Vec::new();
         for (index, &place) in self.places.iter().enumerate() {
             if progress.succeeded.contains(&index) {
                 before.push(place);

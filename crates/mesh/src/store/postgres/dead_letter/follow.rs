@@ -35,8 +35,11 @@ struct Follower {
 impl Redriver {
     /// Runs a key's deliveries in order, until one has to wait or the key's turn is over. Returns whether any has moved.
     pub(super) async fn follow_key(&self, backlog: &str, first: First, stop: &CancellationToken) -> sqlx::Result<bool> {
-        let (key, ends_at) = (first.key.clone(), Instant::now() + TURN);
-        let (mut next, mut page, mut has_moved) = ((first, None), Vec::new().into_iter(), false);
+        let key = first.key.clone();
+        let ends_at = Instant::now() + TURN;
+        let mut next = (first, None);
+        let mut page = Vec::new().into_iter();
+        let mut has_moved = false;
         loop {
             let (first, loaded) = next;
             let end = self.run_parked(&first, loaded).await?;

@@ -55,7 +55,9 @@ impl Redriver {
                 {
                     break;
                 }
-                let (redriver, backlog, stop) = (Arc::clone(self), backlog.to_owned(), stop.clone());
+                let redriver = Arc::clone(self);
+                let backlog = backlog.to_owned();
+                let stop = stop.clone();
                 keys.spawn(first.key.clone(), async move {
                     redriver.engine.run_and_record_health(TASK, redriver.follow_key(&backlog, first, &stop)).await
                 });

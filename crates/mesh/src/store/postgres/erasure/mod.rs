@@ -116,9 +116,11 @@ impl SqlEraser {
         );
         let select =
             sqlx::query_as::<_, (String, Option<String>, Option<String>, bool, Vec<u8>)>(AssertSqlSafe(select));
-        let (mut rows, mut selected) = (select.bind(&from).bind(&until).fetch(&self.0), Vec::new());
+        let mut rows = select.bind(&from).bind(&until).fetch(&self.0);
+        let mut selected = Vec::new();
         while let Some((version, flow, about, is_open, text)) = rows.try_next().await? {
-            let (flow, about) = (flow.as_deref().map(ids::flow), Vec::from_iter(about.as_deref().map(ids::flow)));
+            let flow = flow.as_deref().map(ids::flow);
+            let about = Vec::from_iter(about.as_deref().map(ids::flow));
             if search.selects(store, &Record { flow, about, is_open, text: &text }) {
                 selected.push(version);
             }

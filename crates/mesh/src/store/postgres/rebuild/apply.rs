@@ -258,7 +258,8 @@ async fn split_blocked(db: impl PgExecutor<'_>, events: Vec<Feed>) -> sqlx::Resu
         &keys as &[&str],
     );
     let blocking = select.fetch_all(db).await?;
-    let (mut free, mut blocked) = (Vec::new(), Vec::new());
+    let mut free = Vec::new();
+    let mut blocked = Vec::new();
     for (subscriber, event) in events {
         let first = blocking.iter().find(|first| first.subscriber == subscriber.name() && first.key == event.key());
         match first.filter(|first| first.sequence.unsigned_abs() <= event.stream_sequence()) {
@@ -274,7 +275,8 @@ async fn split_blocked(db: impl PgExecutor<'_>, events: Vec<Feed>) -> sqlx::Resu
 
 /// Splits events of one subscriber. A batch handler gets each key at most once in a call, so a key's nth event goes into the nth round.
 fn rounds(events: &[Feed]) -> Vec<Vec<Unit>> {
-    let (mut rounds, mut seen) = (Vec::<Vec<Unit>>::new(), HashMap::<String, usize>::new());
+    let mut rounds = Vec::<Vec<Unit>>::new();
+    let mut seen = HashMap::<String, usize>::new();
     for (subscriber, incoming) in events.iter().cloned() {
         let round = match subscriber.kind() {
             Kind::Batch => *seen.entry(incoming.key().to_owned()).and_modify(|round| *round += 1).or_default(),

@@ -105,7 +105,8 @@ async fn listen(listener: TcpListener, upstream: (String, u16), plan: SharedPlan
     // The connections end with the listener.
     let mut sessions = JoinSet::new();
     while let Ok((client, _)) = listener.accept().await {
-        let (upstream, plan) = (upstream.clone(), plan.clone());
+        let upstream = upstream.clone();
+        let plan = plan.clone();
         sessions.spawn(async move {
             if let Err(error) = session::run(client, &upstream, plan).await {
                 tracing::debug!(%error, "a connection of the conformance suite ended");

@@ -69,7 +69,8 @@ impl Statements {
         match frame.kind {
             // Parse: name, text.
             Some(b'P') => {
-                let (name, sql) = (texts.next()?, texts.next()?);
+                let name = texts.next()?;
+                let sql = texts.next()?;
                 self.prepared.insert(name, sql);
                 None
             }

@@ -24,7 +24,8 @@ fn outcomes(letters: &[Value]) -> Vec<&str> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_rehearsal_shows_the_events_of_the_redrive_and_changes_nothing() {
-    let (world, fault) = (World::start().await, Fault::new());
+    let world = World::start().await;
+    let fault = Fault::new();
     let running = run_until_dead_lettered(&world, &fault.rejecting(), &[opened(1, 1), opened(1, 2)], 2).await;
     let operator = Operator::of(&world).await;
     let before = operator.letters(json!({})).await;
@@ -42,7 +43,8 @@ async fn a_rehearsal_shows_the_events_of_the_redrive_and_changes_nothing() {
     world.until_published().await;
     let stored = world.stored().await;
     for (index, letter) in fixed.iter().enumerate() {
-        let (event, real) = (&letter["events"][0], &stored[2 + index]);
+        let event = &letter["events"][0];
+        let real = &stored[2 + index];
         assert_eq!(
             (&event["event_id"], event["body"].as_str().unwrap().as_bytes()),
             (&json!(real.id()), &real.body[..])
@@ -118,7 +120,8 @@ async fn schedules(tx: &mut Tx, received: Received<Opened>) -> Result<Handled, F
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn calls_are_refused_and_scheduled_events_are_shown() {
-    let (world, calls) = (World::start().await, Arc::new(AtomicU32::new(0)));
+    let world = World::start().await;
+    let calls = Arc::new(AtomicU32::new(0));
     let running = world.run(service().subscribe(Schedules).subscribe_call(Calls(Arc::clone(&calls)))).await;
     running.publish(&[opened(1, 1)]).await.unwrap();
     world.until_count(LETTERS, 2).await;

@@ -32,7 +32,8 @@ impl Subscriber for Slow {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_slow_subscriber_blocks_no_parked_delivery_of_another() {
     let world = World::start().await;
-    let (is_at_work, may_end) = (Arc::new(Notify::new()), Arc::new(Notify::new()));
+    let is_at_work = Arc::new(Notify::new());
+    let may_end = Arc::new(Notify::new());
     let slow = Slow { is_at_work: Arc::clone(&is_at_work), may_end: Arc::clone(&may_end) };
     let quick = AnswerOpened::script(|received| if received.event.n == 1 { Act::Reject } else { Act::Answer });
     let running = world.run(service().subscribe(slow).subscribe(quick)).await;

@@ -44,7 +44,8 @@ async fn explain_reports_the_stored_state_of_each_delivery() {
     let rejected = [json!(id(1, 3)), json!("rejected"), json!("not now, not ever"), json!(1), null()];
     assert_eq!(fields(&deliveries[2]), rejected);
     assert_eq!((&deliveries[3]["reason"], &deliveries[3]["behind"]), (&json!("behind"), &json!(id(1, 3))));
-    let (blocked, blocker) = (&answer["blocked"][0], &answer["blocked"][0]["blocker"]);
+    let blocked = &answer["blocked"][0];
+    let blocker = &answer["blocked"][0]["blocker"];
     assert_eq!((&blocked["event_id"], &blocker["event_id"]), (&json!(id(1, 4)), &json!(id(1, 3))), "{answer}");
     assert_eq!(operator.ask("dead.show", json!({ "id": blocker["id"] })).await["event_id"], blocker["event_id"]);
     assert_eq!(blocker["why"], "dead");

@@ -20,8 +20,12 @@ async fn a_pause_survives_a_restart_and_neither_it_nor_a_requested_retry_uses_an
     let act = move |_: &_| {
         if asked.fetch_add(1, Ordering::SeqCst) == 0 { Act::RetryAfter(Duration::ZERO) } else { Act::Answer }
     };
-    let subscriber = script(act).policy(|policy| (policy.attempts_max, policy.timeout) = (1, PATIENCE));
-    let (first, operator) = (world.run(service(subscriber.clone())).await, Operator::on(&world.nats).await);
+    let subscriber = script(act).policy(|policy| {
+        policy.attempts_max = 1;
+        policy.timeout = PATIENCE;
+    });
+    let first = world.run(service(subscriber.clone())).await;
+    let operator = Operator::on(&world.nats).await;
     let request = json!({ "subscriber": "send-note", "who": "kim", "reason": "maintenance" });
     operator.ask("subscriber.pause", request.clone()).await;
     first.stop().await.unwrap();

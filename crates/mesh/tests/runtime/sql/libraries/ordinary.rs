@@ -158,7 +158,8 @@ impl Case {
         for statement in &self.before {
             sqlx::raw_sql(*statement).execute(&mut *db).await.unwrap();
         }
-        let (mut claim, mut is_joined) = (self.claim(db, path).await?, false);
+        let mut claim = self.claim(db, path).await?;
+        let mut is_joined = false;
         let mut locked = Value::Null;
         if claim.is_object() && self.claim.get("step").is_some() {
             let joined = claim.as_object_mut().unwrap().remove("saga");

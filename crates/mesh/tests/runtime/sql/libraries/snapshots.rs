@@ -96,7 +96,8 @@ async fn step(db: &mut PgConnection, event: u128, key: &str) -> Result<Value, St
 async fn no_snapshot_hides_a_saga_under_another_spelling_of_its_key() {
     let database = database().await;
     let pool = database.pool();
-    let (upper, mixed) = (UUID.to_uppercase(), UUID.replace('a', "A"));
+    let upper = UUID.to_uppercase();
+    let mixed = UUID.replace('a', "A");
     for level in LEVELS {
         for (first_key, second_key) in [(UUID, &*upper), (&upper, UUID), (&mixed, &upper), (&upper, &mixed)] {
             execute(pool, "delete from mesh.saga_state; delete from mesh.inbox").await;

@@ -74,7 +74,8 @@ fn values() -> impl Strategy<Value = Values> {
     let bytes = || collection::vec(any::<u8>(), 0..6);
     let numeric = (-4_i16..5, any::<bool>(), 0_u16..20, collection::vec(0_u16..10_000, 0..6));
     let numeric = numeric.prop_map(|(weight, sign, scale, digits)| Numeric(weight, sign, scale, digits));
-    let (single, double) = (prop::num::f32::ANY, prop::num::f64::ANY);
+    let single = prop::num::f32::ANY;
+    let double = prop::num::f64::ANY;
     let numbers = (any::<Option<bool>>(), any::<i16>(), any::<i64>(), single, double, numeric);
     let texts = (option::of(text()), bytes(), any::<u128>().prop_map(Uuid::from_u128), collection::vec(text(), 0..3));
     // From a few centuries before the year 1 to the year 9999, in microseconds.
@@ -91,7 +92,8 @@ fn values() -> impl Strategy<Value = Values> {
 
 /// One row for each event, the same in every run.
 static VALUES: LazyLock<Vec<Values>> = LazyLock::new(|| {
-    let (strategy, mut runner) = (values(), TestRunner::deterministic());
+    let strategy = values();
+    let mut runner = TestRunner::deterministic();
     (0..=EVENTS).map(|_| strategy.new_tree(&mut runner).unwrap().current()).collect()
 });
 

@@ -40,9 +40,11 @@ fn of_ten_keys(numbers: std::ops::RangeInclusive<u32>) -> Vec<Opened> {
 /// More events wait than the consumer's window of 256 holds.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_pause_survives_a_restart_keeps_order_and_holds_up_no_other_subscriber() {
-    let (world, subscriber) = (World::start().await, AnswerOpened::always());
+    let world = World::start().await;
+    let subscriber = AnswerOpened::always();
     let replica = || world.run(service().subscribe(subscriber.clone()).subscribe(Other));
-    let (first, operator) = (replica().await, Operator::of(&world).await);
+    let first = replica().await;
+    let operator = Operator::of(&world).await;
     first.publish(&of_ten_keys(1..=1)).await.unwrap();
     world.until_count(EFFECTS, 10).await;
     set(&operator, "pause").await;
@@ -90,7 +92,8 @@ async fn a_backlog_of_100_000_holds_up_neither_deliveries_nor_retries_of_others(
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_redrive_during_a_pause_runs_after_it_even_without_attempts_left() {
-    let (world, fault) = (World::start().await, Fault::new());
+    let world = World::start().await;
+    let fault = Fault::new();
     let subscriber = fault.rejecting().policy(|policy| policy.attempts_max = 1);
     let running = run_until_dead_lettered(&world, &subscriber, &[opened(1, 1)], 1).await;
     let operator = Operator::of(&world).await;

@@ -38,7 +38,8 @@ fn trip(flow: u128) -> Uuid {
 #[tokio::test]
 async fn lost_acts_are_redone_between_the_deliveries_that_surrounded_them() {
     let (bed, running) = Bed::with(tabs(), |_| {}).await;
-    let (world, operator) = (&bed.world, Operator::of(&bed.world).await);
+    let world = &bed.world;
+    let operator = Operator::of(&bed.world).await;
     let other = world.run(tabs()).await;
     handle(&bed, &FlightBooked { trip_id: trip(1) }).await;
     let replica = bed.lagging().await;
@@ -59,7 +60,8 @@ async fn lost_acts_are_redone_between_the_deliveries_that_surrounded_them() {
     operator.apply(17, stop(1, r#"{"cents":5}"#)).await;
     world.until_count("select count(*) from mesh.scheduled", 0).await;
     until_quiet(&bed).await;
-    let (before, messages) = (texts(world, STORED).await, world.stored().await.len());
+    let before = texts(world, STORED).await;
+    let messages = world.stored().await.len();
     assert!(before[0].contains(r#""cents":13"#), "{before:?}");
 
     bed.fail_over(replica).await;
@@ -83,7 +85,8 @@ const UNPUBLISHED: &str = "
 #[tokio::test]
 async fn an_act_that_cannot_be_redone_is_reported_and_the_steps_after_it_wait_for_the_operator() {
     let (bed, running) = Bed::with(tabs(), |_| {}).await;
-    let (world, operator) = (&bed.world, Operator::of(&bed.world).await);
+    let world = &bed.world;
+    let operator = Operator::of(&bed.world).await;
     handle(&bed, &FlightBooked { trip_id: trip(1) }).await;
     let replica = bed.lagging().await;
     let personal = operator.correction(1, "guest", r#""Lovelace""#).await;

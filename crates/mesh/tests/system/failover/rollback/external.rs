@@ -54,7 +54,8 @@ async fn deliveries_that_an_external_program_lost_are_noticed_and_delivered_agai
 #[tokio::test]
 async fn an_external_program_must_redo_a_lost_transaction_with_the_same_event() {
     let (bed, running) = Bed::with(service().with_external_consumer(), |_| {}).await;
-    let (world, replica) = (&bed.world, bed.lagging().await);
+    let world = &bed.world;
+    let replica = bed.lagging().await;
     bill(world, 1, 0).await;
     handle(world, &pull(world, 1).await[0], Some(r#"{"a":1,"b":2}"#)).await.unwrap();
     world.until_published().await;

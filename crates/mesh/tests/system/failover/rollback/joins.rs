@@ -121,7 +121,8 @@ const COMPLETED: &str = r#"{"payouts":{"status":"completed","waiting":[],"done":
 #[tokio::test]
 async fn an_answer_that_had_not_been_counted_when_its_join_failed_is_a_late_one() {
     let market = Market::start(1, &[]).await;
-    let (world, replica) = (&market.bed.world, market.bed.lagging().await);
+    let world = &market.bed.world;
+    let replica = market.bed.lagging().await;
     market.place_and_fail().await;
     market.pay("bob", 3).await;
     market.send(&Declined { order_id: market.order_id, seller: "cy".to_owned() }, 6).await;
@@ -137,7 +138,8 @@ async fn an_answer_that_had_not_been_counted_when_its_join_failed_is_a_late_one(
 #[tokio::test]
 async fn a_join_that_an_earlier_answer_had_completed_is_completed_by_it_again() {
     let market = Market::start(2, &[]).await;
-    let (world, replica) = (&market.bed.world, market.bed.lagging().await);
+    let world = &market.bed.world;
+    let replica = market.bed.lagging().await;
     market.place_and_fail().await;
     market.pay("bob", 3).await;
     market.pay("cy", 4).await;
@@ -157,7 +159,8 @@ async fn a_parked_answer_that_had_been_counted_is_redone_and_an_absent_subscribe
     let audit = ("mesh.subscriber.audit", r#"{"event":"partner.paid","majors":[1],"since":1}"#);
     let market = Market::start(3, &[audit]).await;
     market.place_and_fail().await;
-    let (world, replica) = (&market.bed.world, market.bed.lagging().await);
+    let world = &market.bed.world;
+    let replica = market.bed.lagging().await;
     market.retry_now().await;
     market.pay("bob", 3).await;
     market.pay("cy", 5).await;

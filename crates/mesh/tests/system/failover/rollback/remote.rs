@@ -58,7 +58,8 @@ async fn a_lost_claim_is_posted_again_and_commits_only_with_the_events_that_it_p
         transport: Box::new(program.clone()),
     };
     let (bed, running) = Bed::with(service().subscribe_remote(subscriber), |_| {}).await;
-    let (world, replica) = (&bed.world, bed.lagging().await);
+    let world = &bed.world;
+    let replica = bed.lagging().await;
     let publishes = |body| *program.0.lock().unwrap() = State { pool: Some(world.pool().clone()), body };
     publishes(Some(r#"{"a":1}"#));
     bill(world, 1, 0).await;
@@ -109,11 +110,13 @@ async fn handle_in_library(program: Program, event: Value) -> sqlx::Result<Value
 
 #[tokio::test]
 async fn the_lost_claims_of_a_library_are_redone_without_republishing_and_a_diverging_one_is_held() {
-    let (program, kind) = (Program::default(), Kind::LibraryClaim);
+    let program = Program::default();
+    let kind = Kind::LibraryClaim;
     let played = program.clone();
     let service = on_library::<Billed, _>(kind, move |event| handle_in_library(played.clone(), event));
     let (bed, running) = Bed::with(service, |_| {}).await;
-    let (world, replica) = (&bed.world, bed.lagging().await);
+    let world = &bed.world;
+    let replica = bed.lagging().await;
     let notes = |body| *program.0.lock().unwrap() = State { pool: Some(world.pool().clone()), body: Some(body) };
     notes("before");
     for (key, amount) in [(1, 1), (1, 0), (1, 1), (2, 2)] {

@@ -53,7 +53,8 @@ fn shell(script: &str, arguments: &[&str]) {
 #[tokio::test]
 async fn a_restore_older_than_the_stream_is_reported_until_it_is_cleared() {
     let (bed, running) = Bed::start().await;
-    let (world, replica) = (&bed.world, bed.lagging().await);
+    let world = &bed.world;
+    let replica = bed.lagging().await;
     let backed_up = sqlx::query_scalar("select checkpoint_at from mesh.history").fetch_one(world.pool()).await;
     let backed_up: OffsetDateTime = backed_up.unwrap();
     open(&running, "expires").await;
@@ -80,7 +81,8 @@ async fn a_restore_older_than_the_stream_is_reported_until_it_is_cleared() {
 #[tokio::test]
 async fn after_an_erasure_that_the_database_has_lost_nothing_acts_on_stale_state() {
     let (bed, running) = Bed::start().await;
-    let (world, [ann, bob]) = (&bed.world, [1, 2].map(Uuid::from_u128));
+    let world = &bed.world;
+    let [ann, bob] = [1, 2].map(Uuid::from_u128);
     deposit(world, 100).await;
     bill(world, 1, 10).await;
     bed.until_settled(2).await;
@@ -129,8 +131,10 @@ async fn a_lost_event_older_than_the_outbox_retention_is_redone() {
 #[tokio::test]
 async fn recovery_waits_until_a_dump_is_loaded_and_has_its_keys() {
     let (bed, running) = Bed::start().await;
-    let (world, folder) = (&bed.world, sagamesh_testkit::scratch::dir("dump").unwrap());
-    let (programs, dump) = (bed.postgres.programs().to_str().unwrap(), folder.path().join("dump"));
+    let world = &bed.world;
+    let folder = sagamesh_testkit::scratch::dir("dump").unwrap();
+    let programs = bed.postgres.programs().to_str().unwrap();
+    let dump = folder.path().join("dump");
     let dump = dump.to_str().unwrap();
     deposit(world, 100).await;
     // A dump from yesterday would lack the newest partition.
@@ -223,12 +227,14 @@ async fn forward(client: async_nats::Client, mut requests: async_nats::Subscribe
 #[tokio::test]
 async fn an_unreadable_message_is_not_mistaken_for_the_end_of_the_stream() {
     let (bed, running) = Bed::start().await;
-    let (world, replica) = (&bed.world, bed.lagging().await);
+    let world = &bed.world;
+    let replica = bed.lagging().await;
     open(&running, "lost").await;
     bed.until_settled(1).await;
     running.stop().await.unwrap();
     bed.postgres.fail_over(replica).await.unwrap();
-    let (client, fails) = (world.nats.admin().await.unwrap(), Arc::new(AtomicBool::new(true)));
+    let client = world.nats.admin().await.unwrap();
+    let fails = Arc::new(AtomicBool::new(true));
     let requests = client.subscribe("$JS.faulty.API.>").await.unwrap();
     client.flush().await.unwrap();
     tokio::spawn(forward(client, requests, Arc::clone(&fails)));

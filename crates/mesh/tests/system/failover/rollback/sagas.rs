@@ -32,9 +32,12 @@ impl Operation for RequestTrip {
 #[tokio::test]
 async fn lost_saga_states_and_deadlines_are_rebuilt_from_the_stream() {
     let (bed, running) = Bed::with(service().saga::<Trip>().post("/open", RequestTrip), |_| {}).await;
-    let (world, replica) = (&bed.world, bed.lagging().await);
+    let world = &bed.world;
+    let replica = bed.lagging().await;
     let request = async |key| serde_json::from_value::<Uuid>(open(&running, key).await.1).unwrap();
-    let (overtaken, expired, waiting) = (request("a").await, request("b").await, request("c").await);
+    let overtaken = request("a").await;
+    let expired = request("b").await;
+    let waiting = request("c").await;
     bed.until_settled(3).await;
     // Another replica handles the hotel before the flight, which precedes it in the stream.
     let hotel = fresh(&HotelBooked { trip_id: overtaken });

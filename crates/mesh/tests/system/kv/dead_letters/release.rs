@@ -22,7 +22,8 @@ async fn a_parked_delivery_waits_for_its_inbox_entry() {
     let world = KvWorld::start().await;
     let subscriber = rejecting();
     let running = run_until_dead_lettered(&world, &subscriber, &[(1, 1), (1, 2)], 2).await;
-    let (mark, entry) = (format!("send-note.{}", id(1, 2)), world.entry(id(1, 2)).await);
+    let mark = format!("send-note.{}", id(1, 2));
+    let entry = world.entry(id(1, 2)).await;
     world.purge("inbox_probe", &mark).await;
     Operator::on(&world.nats).await.discard(json!({ "reason": "rejected" }), 1).await;
     elapse(TWO_POLLS).await;

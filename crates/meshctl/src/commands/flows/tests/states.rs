@@ -76,7 +76,8 @@ fn a_flow_without_its_entry_event_is_undeclared() {
 fn a_scan_lists_flows_that_began_in_the_window_and_counts_others() {
     // The flow's id contains its start time.
     let id_ms = i64::try_from(envelope::ids::millis(ORDER)).unwrap();
-    let (before, after) = (at(id_ms - START_MS - 1), at(id_ms - START_MS + 1));
+    let before = at(id_ms - START_MS - 1);
+    let after = at(id_ms - START_MS + 1);
     let flow = |event: SampleEvent| flows::Timeline::of(ORDER, vec![event.stored(1, 0)], &shop(), at(0)).unwrap();
     let window = |start| Window { start, is_whole_stream: false, expired_before: None };
     assert!(!window(after).begins_after(&flow(created()), &shop()));

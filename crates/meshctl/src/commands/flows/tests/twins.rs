@@ -59,7 +59,8 @@ fn the_stream_order_of_the_versions_does_not_change_the_line() {
     let events = |sequences: [u64; 2]| {
         vec![created().stored(11, 3), older.stored(sequences[0], 9), newer.stored(sequences[1], 9)]
     };
-    let (forth, back) = (timeline_at(events([15, 16]), 500), timeline_at(events([16, 15]), 500));
+    let forth = timeline_at(events([15, 16]), 500);
+    let back = timeline_at(events([16, 15]), 500);
     assert_eq!(forth.events[1].event_type, back.events[1].event_type);
     assert_eq!(back.events[1].twins[0].stream_sequence, 15);
 }

@@ -152,7 +152,8 @@ fn a_parked_delivery_names_the_event_it_waits_behind() {
 
 #[test]
 fn the_blocker_of_a_key_is_named_and_needs_an_operator_only_if_it_is_dead_or_paused() {
-    let (event_id, earlier) = (Uuid::from_u128(2), Uuid::from_u128(77));
+    let event_id = Uuid::from_u128(2);
+    let earlier = Uuid::from_u128(77);
     for (why, words, is_stuck) in [
         ("dead", "which is dead", true),
         ("paused", "whose subscriber is paused", true),
@@ -160,7 +161,8 @@ fn the_blocker_of_a_key_is_named_and_needs_an_operator_only_if_it_is_dead_or_pau
         ("postponed", "which is postponed", false),
     ] {
         let parked = Delivered { behind: Some(earlier), ..delivered(2, "reserve-stock", "parked", Some("behind")) };
-        let (subscriber, event_type) = ("release-stock".to_owned(), "orders.order_cancelled.v1".to_owned());
+        let subscriber = "release-stock".to_owned();
+        let event_type = "orders.order_cancelled.v1".to_owned();
         let blocker =
             Blocker { id: Some(12), subscriber, event_id: earlier, event_type, flow_id: None, why: why.to_owned() };
         let blocked = [Blocked { event_id, subscriber: "reserve-stock".to_owned(), blocker }];
@@ -176,7 +178,8 @@ fn the_blocker_of_a_key_is_named_and_needs_an_operator_only_if_it_is_dead_or_pau
 
 #[test]
 fn a_delivery_that_waits_in_its_lane_names_the_retry_before_it() {
-    let (event_id, mut evidence) = (Uuid::from_u128(1), alive());
+    let event_id = Uuid::from_u128(1);
+    let mut evidence = alive();
     evidence.handlers.push(Handler {
         subscriber: "audit".to_owned(),
         watermark: None,

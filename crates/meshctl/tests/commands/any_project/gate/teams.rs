@@ -91,7 +91,8 @@ pub(super) async fn beside_replica<T>(world: &World, started_at: Timestamp, work
         "kind": "heartbeat", "service": "mailer", "started_at": started_at, "handlers": [{ "subscriber": "send-ticket" }],
         "contract": hash(b"send-ticket trips.trip_confirmed.v1\n").get(..16),
     });
-    let (mut work, mut beats) = (Box::pin(work), interval(Duration::from_millis(50)));
+    let mut work = Box::pin(work);
+    let mut beats = interval(Duration::from_millis(50));
     loop {
         tokio::select! {
             done = &mut work => return done,

@@ -99,7 +99,8 @@ async fn certificates_are_renewed_whichever_pod_sees_a_step_first() {
     mount(&desk, "server");
     let mut server = Server::start(&desk, "server", CLUSTER, &[]).await;
     let staying = server.connect(&desk, "server").await.unwrap();
-    let (mut requests, replier) = (staying.subscribe("echo").await.unwrap(), staying.clone());
+    let mut requests = staying.subscribe("echo").await.unwrap();
+    let replier = staying.clone();
     tokio::spawn(async move {
         while let Some(request) = requests.next().await {
             replier.publish(request.reply.unwrap(), "".into()).await.unwrap();
@@ -129,11 +130,12 @@ fn issue(desk: &Desk, name: &str, [authority_days, server_days]: [i64; 2]) -> Of
     let now = System.now().as_offset();
     let mut authority = CertificateParams::default();
     authority.distinguished_name.push(DnType::CommonName, "our authority");
-    (authority.is_ca, authority.not_after) =
-        (IsCa::Ca(BasicConstraints::Unconstrained), now + Duration::days(authority_days));
+    authority.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    authority.not_after = now + Duration::days(authority_days);
     let mut server = CertificateParams::new([name.to_owned(), "127.0.0.1".to_owned()]).unwrap();
     server.not_after = now + Duration::days(server_days);
-    let (signing, key) = (KeyPair::generate().unwrap(), KeyPair::generate().unwrap());
+    let signing = KeyPair::generate().unwrap();
+    let key = KeyPair::generate().unwrap();
     let trusted = authority.self_signed(&signing).unwrap().pem();
     let signed = server.signed_by(&key, &Issuer::new(authority, signing)).unwrap().pem();
     fs::create_dir_all(desk.path("keys/next")).unwrap();

@@ -56,7 +56,8 @@ async fn polls_reach_every_key_whose_predecessor_is_gone() {
     let rows = "select n, 'key ' || n % 250, case when n <= 250 then 'loop' else 'behind' end, null::integer, null
                 from generate_series(1, 500) n where n <> 99";
     park(database.pool(), rows).await;
-    let (mut cursor, mut found) = (Cursor::default(), Vec::new());
+    let mut cursor = Cursor::default();
+    let mut found = Vec::new();
     for _ in 0..3 {
         found.extend(due_keys(database.pool(), &mut cursor).await);
     }

@@ -14,7 +14,8 @@ pub async fn bed() -> (TestDatabase, TestBed) {
 }
 
 fn trip(number: u128, seats: u8) -> TripRequested {
-    let (traveller, flight) = ("Ada".to_owned(), "XY100".to_owned());
+    let traveller = "Ada".to_owned();
+    let flight = "XY100".to_owned();
     TripRequested { trip_id: Uuid::from_u128(number), traveller, flight, seats: seats.try_into().unwrap() }
 }
 

@@ -27,7 +27,8 @@ fn a_refused_flight_undoes_the_hotel_in_every_order() -> anyhow::Result<()> {
 
 #[test]
 fn a_flight_that_is_booked_after_the_deadline_is_undone() -> anyhow::Result<()> {
-    let (mut trip, trip_id) = (SagaTest::<Trip>::new(), Uuid::from_u128(1));
+    let mut trip = SagaTest::<Trip>::new();
+    let trip_id = Uuid::from_u128(1);
     trip.deliver(&request(trip_id))?;
     trip.advance(Duration::from_mins(15))?;
     trip.deliver(&FlightBooked { trip_id })?;
