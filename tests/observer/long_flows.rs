@@ -151,7 +151,9 @@ async fn a_recurring_flow_is_judged_by_its_latest_round() {
         let mut event = Event::new(KEY, name, 40);
         event.metadata.hops = hops;
         event.metadata.causation_id = Some(std::mem::replace(&mut cause, event.metadata.id));
-        event.metadata.extensions.extend((hops == 1).then(scheduled));
+        if hops == 1 {
+            event.metadata.extensions.push(scheduled());
+        }
         events.push(event);
     }
     for (events, is_payment_owed) in [(&events[..1_099], true), (&events[1_099..], false)] {
@@ -186,7 +188,9 @@ fn random_messages(random: &mut fastrand::Rng) -> Vec<RecordedEvent> {
         event.metadata.sequence = if random.bool() { random.u64(..40) } else { 0 };
         // Each event has a distinct cause, which may come before it, after it, or never.
         event.metadata.causation_id = (random.u8(..4) == 0).then(|| Uuid::from_u128((number ^ 9).into()));
-        event.metadata.extensions.extend((random.u8(..5) == 0).then(scheduled));
+        if random.u8(..5) == 0 {
+            event.metadata.extensions.push(scheduled());
+        }
         if random.u8(..6) == 0 {
             event.metadata.occurrence_id = Some(Uuid::from_u128(u128::from(number) << 8));
             events.push(event.clone());

@@ -50,7 +50,9 @@ fn enumerate(histories: &Histories, events: &[&'static str], ends: &mut BTreeSet
             }
         }
     }
-    ends.extend(has_ended.then(|| histories.clone()));
+    if has_ended {
+        ends.insert(histories.clone());
+    }
 }
 
 fn with_check(project: Project, sql: &str) -> Project {

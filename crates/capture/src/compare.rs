@@ -279,7 +279,9 @@ fn deliveries(
             None if was_reported => new.ending == Ending::Handled,
             None => !new.ending.is_failure(),
         };
-        pairs.extend((!is_same).then_some((old, Some(new))));
+        if !is_same {
+            pairs.push((old, Some(new)));
+        }
     }
     // A failure whose subscriber is gone has not been fixed.
     let is_stepped = |old: &&Delivery| matches!(services.get(&old.service), Some(Some(_)));

@@ -111,9 +111,15 @@ impl Listed {
     #[doc(hidden)]
     pub fn of<C: Contract>() -> Self {
         let mut roles = Roles::default();
-        roles.rests.extend(C::RESTS.then(qualified_name::<C>));
-        roles.after_end.extend(C::AFTER_END.then(qualified_name::<C>));
-        roles.offered.extend(C::OFFERED.then(qualified_name::<C>));
+        if C::RESTS {
+            roles.rests.insert(qualified_name::<C>());
+        }
+        if C::AFTER_END {
+            roles.after_end.insert(qualified_name::<C>());
+        }
+        if C::OFFERED {
+            roles.offered.insert(qualified_name::<C>());
+        }
         Self { name: qualified_name::<C>(), versions: EventDescription::of::<C>(), roles, offer: Offer::of::<C>() }
     }
 }

@@ -152,7 +152,9 @@ impl Coverage {
     }
 
     pub(crate) fn made_if(&mut self, check: Check, is_made: bool) {
-        self.made.extend(is_made.then_some(check));
+        if is_made {
+            self.made.insert(check);
+        }
     }
 
     pub(crate) fn is_made(&self, check: Check) -> bool {
@@ -205,7 +207,9 @@ impl Coverage {
             let mut reasons =
                 Vec::from_iter([&self.skipped, &self.notes].iter().filter_map(|it| it.get(&check)).flatten().cloned());
             reasons.dedup();
-            reasons.extend((state == State::NotNeeded).then(|| check.why_not_needed().to_owned()));
+            if state == State::NotNeeded {
+                reasons.push(check.why_not_needed().to_owned());
+            }
             Entry { check, state, reasons, waiver }
         };
         Check::ALL.into_iter().map(entry).collect()

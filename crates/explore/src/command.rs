@@ -172,7 +172,9 @@ impl<'a> Command<'a> {
             report.flows.push(flow);
         }
         report.cut_short.extend(self.races.iter().flat_map(|races| races.cut_short.clone()));
-        report.cut_short.extend(is_interrupted.then(|| "an interrupt ended the search".to_owned()));
+        if is_interrupted {
+            report.cut_short.insert("an interrupt ended the search".to_owned());
+        }
         let has_skipped = report.checklist.iter().any(|entry| entry.state == State::Skipped);
         let is_incomplete = is_interrupted
             || self.arguments.strict && !report.cut_short.is_empty()

@@ -106,7 +106,9 @@ fn of_absent_teams(flow: &Flow, checks: &Checks, reached: &Reached, coverage: &m
     }
     let mut left = vec![Check::Undos, Check::SameRows, Check::RestoredRows, Check::Deadlines, Check::Renewals];
     left.retain(|check| !coverage.is_made(*check));
-    left.extend((!with_effects.is_empty()).then_some(Check::Undos));
+    if !with_effects.is_empty() {
+        left.push(Check::Undos);
+    }
     if checks.is_led_by_others(flow) {
         left.extend([Check::Ends, Check::Undos, Check::Stalls]);
     } else {

@@ -275,7 +275,9 @@ impl<'a> Explorer<'a> {
         } else {
             events.add_shared(&outcome.published, &history.published)?
         };
-        history.done.extend((!outcome.task.is_delivery).then_some(step.action));
+        if !outcome.task.is_delivery {
+            history.done.insert(step.action);
+        }
         history.published.extend(published.iter().map(|event| events.gist(*event)));
         history.scheduled.clone_from(&self.executor.contents[outcome.to].scheduled);
         self.reached.add(outcome);
@@ -310,7 +312,9 @@ impl<'a> Explorer<'a> {
             let mut state = state;
             state.history.failing.push(step);
             state.history.failing.sort_unstable();
-            self.reached.lacks_result.extend(lacks_result.then(|| self.taker(step)));
+            if lacks_result {
+                self.reached.lacks_result.insert(self.taker(step));
+            }
             transitions.push(Transition {
                 to: self.number_of(state),
                 published: vec![],

@@ -285,7 +285,9 @@ impl Exploration<'_> {
         let events = flow.events.iter().filter(|event| !event.is_act_record());
         let names = BTreeSet::from_iter(events.map(|event| event.metadata().event_type.qualified_name()));
         let mut others = Vec::from_iter(names.difference(&reached.events).map(|name| display_name(name)));
-        others.extend((captured.len() > 1 && !reached.has_several_flows).then(|| "a started flow".to_owned()));
+        if captured.len() > 1 && !reached.has_several_flows {
+            others.push("a started flow".to_owned());
+        }
         Missed { ending: ending.map(|end| display_name(end)), others }
     }
 

@@ -235,7 +235,9 @@ fn is_beginning_of(run: &Run, other: &Run) -> bool {
                 _ => has_extra_event = true,
             }
         }
-        has_gone_further.extend(has_extra_event.then_some(step.service));
+        if has_extra_event {
+            has_gone_further.insert(step.service);
+        }
     }
     true
 }

@@ -49,7 +49,9 @@ pub(crate) fn gaps(service: &str, key: &str, first: u64, last: u64, elsewhere: &
     let mut found = Vec::new();
     let mut next = first;
     for number in present.into_iter().chain([last + 1]) {
-        found.extend((next < number).then(|| gap(service, next, number - 1)));
+        if next < number {
+            found.push(gap(service, next, number - 1));
+        }
         next = number + 1;
     }
     found

@@ -257,7 +257,9 @@ impl<M: Message> Lanes<M> {
             if !lane.is_crowding && lane.queue.front().is_some_and(&may_park) {
                 lane.is_crowding = true;
                 has_picked = true;
-                self.to_park.extend((!lane.is_running).then_some(key));
+                if !lane.is_running {
+                    self.to_park.push(key);
+                }
             }
         }
         if has_picked {

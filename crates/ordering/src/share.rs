@@ -220,7 +220,9 @@ impl<M: Message> Share<M> {
             let sequence = message.position().sequence;
             let first = *originals.entry(sequence).or_insert(message);
             let original = if message.is_copy_of(first) { first } else { message };
-            self.attempted.extend(original.may_have_run().then_some(sequence));
+            if original.may_have_run() {
+                self.attempted.push(sequence);
+            }
         }
         self.releasing = self.releasing & running.map(|position| Buckets::only(position.bucket)).collect();
         self.must_announce |= self.releasing.is_empty();
@@ -313,7 +315,9 @@ impl<M: Message> Share<M> {
         self.asking = Asking::Nothing(None);
         let mut undelivered = Vec::new();
         for (sequence, unsettled) in events {
-            undelivered.extend((!self.fenced.contains_key(&sequence)).then_some(sequence));
+            if !self.fenced.contains_key(&sequence) {
+                undelivered.push(sequence);
+            }
             let Some(mut event) = unsettled.filter(|event| buckets.contains(event.position().bucket)) else { continue };
             if self.progress.may_have_run(event.position()) {
                 event.mark_as_tried();

@@ -212,7 +212,9 @@ impl<'a> Trial<'a> {
         if !self.waits(flow) && !self.awaits_team {
             let steps = flow.open_steps().filter(|step| self.all_run || self.running.contains_key(&step.owner));
             problems.extend(steps.filter(|step| !self.is_answered_below(flow, &step.expect)).map(owed));
-            problems.extend((self.all_run && self.lacks_end(flow)).then(|| "it has no terminal event".to_owned()));
+            if self.all_run && self.lacks_end(flow) {
+                problems.push("it has no terminal event".to_owned());
+            }
         }
         problems.extend(flow.ending.different_ends.clone().filter(|_| self.all_run));
         problems

@@ -69,7 +69,9 @@ impl<'a> Search<'a> {
             return false;
         }
         *self.found.counts.entry(store.to_owned()).or_default() += 1;
-        self.found.open.extend(record.is_open.then(|| store.to_owned()));
+        if record.is_open {
+            self.found.open.insert(store.to_owned());
+        }
         if let Some(flow) = record.flow {
             self.found.flows.insert(flow);
             self.found.events.extend(&record.about);

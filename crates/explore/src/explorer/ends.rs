@@ -73,7 +73,9 @@ impl Reached {
         if task.is_delivery {
             self.reactions.entry(Named::of(&task.events[0]).name).or_default().extend(names());
         }
-        self.subscribers.extend(task.is_delivery.then(|| format!("{}/{}", task.service, task.name)));
+        if task.is_delivery {
+            self.subscribers.insert(format!("{}/{}", task.service, task.name));
+        }
         self.events.extend(names());
     }
 
@@ -144,7 +146,9 @@ impl Explorer<'_> {
                 self.note_blocked_deadlines(state, caller);
             }
             let open = self.reached.left_open.entry(caller.clone()).or_default();
-            open.extend(ends.is_empty().then(|| "it has no terminal event".to_owned()));
+            if ends.is_empty() {
+                open.insert("it has no terminal event".to_owned());
+            }
             open.extend(checks.declared(&flow, &trial).into_iter().map(|problem| problem.text));
         }
         if problems.is_empty() && failing.is_empty() {

@@ -210,7 +210,9 @@ impl Explorer<'_> {
         let mut writes = Vec::new();
         for (&(step, _), transition) in halt.path.iter().zip(self.along(&halt.path)) {
             let Some(outcome) = transition.outcome.as_ref().filter(|_| step.service == table.service) else { continue };
-            writes.extend(outcome.changed.contains(&table.layout.name).then(|| (content, step, Rc::clone(outcome))));
+            if outcome.changed.contains(&table.layout.name) {
+                writes.push((content, step, Rc::clone(outcome)));
+            }
             content = outcome.to;
         }
         writes

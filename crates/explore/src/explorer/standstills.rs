@@ -56,7 +56,9 @@ impl Explorer<'_> {
             });
             let unseen = node.sequels.iter().filter(|sequel| seen.insert(sequel.halt.state.clone()));
             queue.extend(unseen.map(|sequel| sequel.halt.clone()));
-            found.nodes.extend((!node.point.halt.path.is_empty()).then_some(node));
+            if !node.point.halt.path.is_empty() {
+                found.nodes.push(node);
+            }
             if seen.len() > STANDSTILLS_MAX {
                 found.ended_by = Some(format!("the limit of {STANDSTILLS_MAX} standstills"));
                 break;

@@ -84,7 +84,9 @@ impl Model {
             let mut next = walk.clone();
             let published = self.published_by(step);
             let (service, name) = self.steps.taker(step);
-            next.handled.extend((service == "tickets").then(|| name.to_owned()));
+            if service == "tickets" {
+                next.handled.push(name.to_owned());
+            }
             next.histories[step.service].done.insert(step.action);
             next.histories[step.service].published.extend(&published);
             next.pending.retain(|pending| *pending != step);

@@ -142,7 +142,9 @@ impl Wish {
             Subject::Fire { event, event_id } | Subject::Unschedule { event, event_id } => {
                 let on_timer = |NextTimer { timer, later }: NextTimer| {
                     let mut act = planned(&timer.key, Ok(self.on_timer(&timer)));
-                    act.remarks.extend((later > 0).then(|| format!("later ones that stay as they are: {later}")));
+                    if later > 0 {
+                        act.remarks.push(format!("later ones that stay as they are: {later}"));
+                    }
                     act
                 };
                 match self.next_timers(target, &event, event_id) {

@@ -206,7 +206,9 @@ fn an_event_in_an_outbox_is_found_by_its_flow_whatever_its_key() {
             "event_type": "seats.held.v1", "key": "row-7", "dead": dead, "waiting_seconds": 1.0, "flow_id": flow_id,
         });
         let waits = changed(&[], |service, reply| {
-            reply.unpublished.extend((service == "seats").then(|| serde_json::from_value(row.clone()).unwrap()));
+            if service == "seats" {
+                reply.unpublished.push(serde_json::from_value(row.clone()).unwrap());
+            }
             Ok(())
         });
         assert_eq!(essence(&waits), expected);
@@ -256,7 +258,9 @@ fn a_scheduled_event_is_a_healthy_wait_unless_it_is_a_last_deadline() {
     for (names, row, expected) in cases {
         // By then an undo without a known time would be late.
         let waits = survey(order(names).at(60, &kinds), &kinds, &Links::default(), |service, reply| {
-            reply.scheduled.extend(row.event.starts_with(service).then(|| row.clone()));
+            if row.event.starts_with(service) {
+                reply.scheduled.push(row.clone());
+            }
             Ok(())
         });
         assert_eq!(essence(&waits), expected, "{row:?}");
@@ -274,7 +278,9 @@ fn a_join_names_its_open_parts_and_the_answers_that_it_counted_come_last() {
         "open": ["b"], "answered": 1, "total": 2,
     });
     let waits = survey(story.at(NOW, &kinds), &kinds, &Links::default(), |service, reply| {
-        reply.joins.extend((service == "shop").then(|| serde_json::from_value(join.clone()).unwrap()));
+        if service == "shop" {
+            reply.joins.push(serde_json::from_value(join.clone()).unwrap());
+        }
         Ok(())
     });
     assert_eq!(essence(&waits), (Verdict::Stalled, "nothing_emitted", "bank"));

@@ -296,7 +296,9 @@ impl Service {
         // A name like that of a secret may be listed for the reply, whose fields are unknown.
         let personal: Vec<_> = O::PERSONAL.iter().copied().filter(|name| !Secrets::default().is_secret(name)).collect();
         self.declared.mistakes.extend(fields::mistake(&format!("the operation {}", O::NAME), &personal, known));
-        self.only_publishing.extend(O::ONLY_PUBLISHES.then_some(O::NAME));
+        if O::ONLY_PUBLISHES {
+            self.only_publishing.push(O::NAME);
+        }
         self
     }
 

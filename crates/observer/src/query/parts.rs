@@ -31,7 +31,9 @@ impl Observer {
         let mut failed = Vec::new();
         let mut uncounted = Vec::new();
         for (service, (mut letters, is_complete)) in join_all(asked).await {
-            uncounted.extend((!is_complete).then(|| service.clone()));
+            if !is_complete {
+                uncounted.push(service.clone());
+            }
             let moved = self.store.moved(&Vec::from_iter(letters.iter().map(|letter| letter.event_id))).await?;
             letters.retain(|letter| moved.flow_of(letter.event_id, letter.flow_id) == Some(timeline.flow_id));
             failed.extend(letters.into_iter().map(|letter| FailedDelivery {

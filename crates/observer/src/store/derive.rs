@@ -120,7 +120,9 @@ pub(super) async fn each(
             let starts = starts.get(&flow_id).cloned().unwrap_or_default();
             flow.derive(connection, starts, kinds, now).await?.into_iter().for_each(&mut take);
         }
-        remainder.outlines.extend(has_advanced.then_some(flow));
+        if has_advanced {
+            remainder.outlines.push(flow);
+        }
     }
     Ok(remainder)
 }

@@ -158,7 +158,9 @@ impl Store {
         }
         for (Json(mut link), key, is_open) in rows {
             link.key = key.unwrap_or_else(|| link.flow_id.to_string());
-            relations.finished.extend((is_open != Some(true)).then_some(link.flow_id));
+            if is_open != Some(true) {
+                relations.finished.push(link.flow_id);
+            }
             relations.links.push(link);
         }
         let query = sqlx::query_as::<_, (Uuid, Uuid)>(

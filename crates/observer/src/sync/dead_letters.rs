@@ -27,7 +27,9 @@ pub(super) async fn mark_flows(observer: &Observer) -> anyhow::Result<()> {
             let moved = observer.store.moved(&Vec::from_iter(letters.iter().map(|letter| letter.event_id))).await?;
             let flows = letters.iter().filter_map(|letter| moved.flow_of(letter.event_id, letter.flow_id));
             dead.extend(flows.map(|flow_id| (flow_id, service.clone())));
-            listed.extend(is_complete.then_some(service));
+            if is_complete {
+                listed.insert(service);
+            }
         }
     }
     // A mark stays until its service has listed all its dead letters without it.

@@ -108,7 +108,9 @@ impl<'a, W: Work> Order<'a, W> {
             let at = quiet.missed.place();
             let key = &quiet.missed.key;
             let is_parked = quiet.missed.letter().is_some();
-            order.ahead.extend((!is_parked).then(|| (at, key.clone())));
+            if !is_parked {
+                order.ahead.push_back((at, key.clone()));
+            }
             order.spare.insert(at, Spare { key: key.clone(), flow: quiet.missed.flow, is_parked });
             if let Wait::Doubted(step) | Wait::Behind(step) = quiet.wait {
                 order.waiting.entry(step).or_default().push(key.clone());
@@ -400,7 +402,9 @@ impl<'a, W: Work> Order<'a, W> {
                 continue;
             }
             release(self.work, &mut quiet.missed).await?;
-            passed.extend((!is_bound).then(|| quiet.missed.clone()));
+            if !is_bound {
+                passed.push(quiet.missed.clone());
+            }
             position += 1;
         }
         Ok(lane.iter().take(position).any(|quiet| quiet.missed.binds(cause)))

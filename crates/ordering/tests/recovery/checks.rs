@@ -31,7 +31,9 @@ impl<'a> Checks<'a> {
             }
             if !events.iter().all(is_stored) {
                 cut_short.insert(entity(*delivery));
-                unknowable.extend((history.event(delivery.0).design == Design::Rows).then(|| entity(*delivery)));
+                if history.event(delivery.0).design == Design::Rows {
+                    unknowable.insert(entity(*delivery));
+                }
             }
             // An operator has redriven a dead letter that published nothing, and might as well have discarded it.
             if standby.letters.get(delivery).is_some_and(|it| it.kept == Kept::Dead) && !events.iter().any(is_stored) {

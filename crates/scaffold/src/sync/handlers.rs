@@ -54,7 +54,9 @@ pub(super) fn plan(
         if !lock.contains_key(&service.name) {
             let earlier = of_generated_files(project, service, &handlers, schemas)?;
             let lacks_keys = service.describe.is_none() && earlier.values().any(|handler| handler.saga.is_some());
-            notes.extend(lacks_keys.then(|| remedy::unchecked_sagas(&service.name)));
+            if lacks_keys {
+                notes.push(remedy::unchecked_sagas(&service.name));
+            }
             lock.insert(service.name.clone(), earlier);
         } else if let Some(locked) = lock.get_mut(&service.name).filter(|it| !it.values().any(Handler::is_cron)) {
             // The lock of an earlier release has no cron schedules.

@@ -119,7 +119,9 @@ mod tests {
             (Orders, "refunded", 2, "g"),
         ] {
             let cause = Cause { name: name.into(), customer: "ada".into(), order_id };
-            evidence.events.extend((name != REQUEST).then(|| cause.clone()));
+            if name != REQUEST {
+                evidence.events.push(cause.clone());
+            }
             evidence.effects.push(Effect { service, cause, transaction: transaction.into() });
         }
         corrupt(&mut evidence);

@@ -113,7 +113,9 @@ impl<'a> Duel<'a> {
             if is_shared || !by_first.is_empty() {
                 may_be_shared.push((table.service_name.clone(), table.layout.name.clone()));
             }
-            self.shared.extend(is_shared.then_some(table));
+            if is_shared {
+                self.shared.push(table);
+            }
         }
         Ok(may_be_shared)
     }

@@ -96,7 +96,9 @@ impl Duel<'_> {
         // A flow that goes another way may have been refused, and then leaves the rows to the other.
         let diverted = SIDES.map(|side| play.published(side) != self.alone[side].published(side));
         sound_ends.extend(SIDES.into_iter().filter(|side| diverted[*side]).map(|side| &self.alone[other(side)]));
-        sound_ends.extend((diverted == [true; 2]).then_some(&self.opening));
+        if diverted == [true; 2] {
+            sound_ends.push(&self.opening);
+        }
         let mut snapshots = vec![play.snapshot(service).clone(), self.opening.snapshot(service).clone()];
         snapshots.extend(sound_ends.into_iter().map(|play| play.snapshot(service).clone()));
         let ends = self.cells(stage, table, &snapshots).await?;

@@ -51,7 +51,9 @@ impl Report {
             found.extend(answer.counts.iter().map(|(store, count)| (format!("{service}/{store}"), *count)));
         }
         let mut seen = survey.sightings.clone();
-        seen.beyond_reach.extend(survey.events.are_replicated().then(|| RAFT_LOG.to_owned()));
+        if survey.events.are_replicated() {
+            seen.beyond_reach.insert(RAFT_LOG.to_owned());
+        }
         Self {
             erasure_id: None,
             flows: survey.total().flows,

@@ -344,7 +344,9 @@ impl fmt::Display for Summary {
         let mut remarks = Vec::from_iter(counted(self.events, "event").map(|events| format!("{events}, last {last}")));
         remarks.extend(self.starter.iter().map(|starter| format!("started by {starter}")));
         remarks.extend(counted(self.started.len(), "flow").map(|flows| format!("started {flows}")));
-        remarks.extend(self.anomalous.then(|| "anomalous".to_owned()));
+        if self.anomalous {
+            remarks.push("anomalous".to_owned());
+        }
         remarks.extend(counted(self.dead_letters, "dead letter"));
         let line = format!("{:<12}  {:>10}  {}  {}", self.state, duration(time), remarks.join(", "), self.waits_for());
         f.write_str(line.trim_end())

@@ -45,12 +45,16 @@ pub(super) fn uncaptured<'a>(
                 Origin::Keyed if usage.searches == 0 => false,
                 Origin::Keyed | Origin::Unknown => !inserted.contains(table),
             };
-            sources.extend(is_lacking.then_some(table.as_str()));
+            if is_lacking {
+                sources.insert(table.as_str());
+            }
             sources.extend(sources_of.get(table).into_iter().flatten().copied());
         }
         for (table, usage) in step.tables.iter().filter(|(_, usage)| usage.inserts + usage.changes > 0) {
             sources_of.entry(table).or_default().extend(sources.iter().copied());
-            inserted.extend((usage.inserts > 0).then_some(table));
+            if usage.inserts > 0 {
+                inserted.insert(table);
+            }
         }
         if step.handler == handler {
             found.extend(sources);

@@ -82,7 +82,9 @@ impl<'a> Watched<'a> {
                     captured,
                 ),
             };
-            lacks.likely.extend(likely.contains(table.as_str()).then(|| missing.clone()));
+            if likely.contains(table.as_str()) {
+                lacks.likely.push(missing.clone());
+            }
             lacks.possible.push(missing);
         }
         Ok(lacks)

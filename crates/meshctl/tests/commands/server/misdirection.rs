@@ -88,7 +88,9 @@ pub(super) async fn try_table(nodes: &[Nats], expected: &[&str]) {
     let is_forged = first.payload != "honest" || requests.next().now_or_never().is_some();
     let shown = wait::until("the expected damage", PATIENCE, || async {
         let mut done = damage(&operator).await;
-        done.extend(is_forged.then_some("control request"));
+        if is_forged {
+            done.insert("control request");
+        }
         if done == expected.iter().copied().collect() { Ok(()) } else { Err(format!("{done:?}")) }
     });
     shown.await.unwrap();

@@ -19,7 +19,9 @@ impl Scripted {
     fn run(&self, sequence: u64) -> bool {
         let mut done = self.done.lock().unwrap();
         let succeeds = (self.succeeds)(sequence, &done);
-        done.extend(succeeds.then_some(sequence));
+        if succeeds {
+            done.push(sequence);
+        }
         succeeds
     }
 }

@@ -76,7 +76,9 @@ fn any_input_sequence_charges_and_refunds_at_most_once() {
                 for input in &sequence {
                     let (next, moved) = after(payment, &on(payment.as_ref(), input.clone()), funds);
                     payment = next;
-                    moves.extend((moved != 0).then_some(moved));
+                    if moved != 0 {
+                        moves.push(moved);
+                    }
                 }
                 assert!([&[][..], &[-1], &[-1, 1]].contains(&&moves[..]), "{sequence:?} moved {moves:?}");
                 let undone = sequence.iter().any(|input| !matches!(input, Input::OrderCreated(_)));

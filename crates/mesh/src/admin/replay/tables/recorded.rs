@@ -94,7 +94,9 @@ impl Record {
                 step.concurrent.deleted.retain(is_another);
                 if rival.came_first {
                     step.found.retain(is_another);
-                    step.found.extend(exists.then(|| row.clone()));
+                    if exists {
+                        step.found.push(row.clone());
+                    }
                 } else if exists {
                     step.concurrent.written.push(row.clone());
                 } else {

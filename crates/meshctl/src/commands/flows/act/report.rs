@@ -116,7 +116,9 @@ impl Entry {
             below.extend(self.waits.iter().cloned());
         }
         if self.outcome == Status::WouldApply {
-            flow.extend(self.finished.then_some(" (finished)"));
+            if self.finished {
+                flow.push_str(" (finished)");
+            }
             what.extend(self.data.as_ref().map(|data| format!(" {data}")));
             if let Some(Correction { revision, before, after }) = &self.correction {
                 what += &format!(", at revision {revision}");
