@@ -143,7 +143,7 @@ fn documented_tables_match_the_code() {
     unreadable.extend(sources("crates/mesh/src").iter().flat_map(|file| undecodable(&source(file))));
     same("unreadable message", &unreadable, &rows("### Parked as undecodable"));
 
-    let kinds = arms("crates/mesh/src/http/problem/kind.rs", "Kind", "slug");
+    let kinds = arms("crates/mesh/src/http/problem/kind.rs", "ProblemType", "slug");
     same("problem type", &kinds, &rows("## HTTP errors"));
 }
 

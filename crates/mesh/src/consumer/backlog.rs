@@ -7,7 +7,7 @@ use tokio::time::Instant;
 use super::Consumer;
 use super::message::Pending;
 use super::work::report;
-use crate::delivery::{Delivered, Delivery, Inbox, Verdict, Waiting};
+use crate::delivery::{AttemptVerdict, Delivery, Inbox, Verdict, Waiting};
 
 /// Replicas that do not divide the buckets do not know their number. Each acts as if it had half of the window.
 const BUCKETS_IF_UNDIVIDED: usize = ordering::BUCKETS / 2;
@@ -51,7 +51,7 @@ pub(super) async fn park<I: Inbox>(delivery: &Delivery<I>, backlogs: &[Vec<Pendi
         if !verdict.is_settled() {
             return false;
         }
-        report(delivery, subscriber.name(), incoming, &Delivered { verdict, attempt: 0 });
+        report(delivery, subscriber.name(), incoming, &AttemptVerdict { verdict, attempt: 0 });
     }
     true
 }

@@ -9,7 +9,7 @@ use super::message::Pending;
 use crate::base::telemetry::{conventions, trace};
 use crate::base::{failpoints, metrics};
 use crate::delivery::Unit;
-use crate::delivery::{Delivered, Delivery, Inbox, Incoming, Retry, RetryCause, Verdict};
+use crate::delivery::{AttemptVerdict, Delivery, Inbox, Incoming, Retry, RetryCause, Verdict};
 
 /// The consumer's next action for a message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -85,7 +85,7 @@ pub(super) async fn work_batch<I: Inbox>(delivery: &Delivery<I>, messages: &mut 
     for ((message, subscriber), verdict) in places.into_iter().zip(verdicts) {
         let Some(verdict) = verdict else { continue };
         let pending = &mut messages[message];
-        let delivered = Delivered { verdict, attempt: 1 };
+        let delivered = AttemptVerdict { verdict, attempt: 1 };
         report(delivery, subscriber, &pending.incoming, &delivered);
         if delivered.verdict.is_settled() {
             pending.open.retain(|(open, _)| open.name() != subscriber);
@@ -154,7 +154,7 @@ async fn settle_unsubscribed<I: Inbox>(delivery: &Delivery<I>, incoming: &Incomi
             delivery.park_unroutable(incoming, format!("`{}` is no subject of an event", incoming.raw().subject)).await
         }
     };
-    let delivered = Delivered { verdict, attempt: 0 };
+    let delivered = AttemptVerdict { verdict, attempt: 0 };
     report(delivery, "-", incoming, &delivered);
     if delivered.verdict.is_settled() { Answer::Acknowledge } else { Answer::Outage }
 }
@@ -171,8 +171,13 @@ fn span(service: &'static str, subscriber: &str, incoming: &Incoming) -> tracing
 }
 
 /// Logs a verdict and updates its metrics.
-pub(super) fn report<I>(delivery: &Delivery<I>, subscriber: &'static str, incoming: &Incoming, delivered: &Delivered) {
-    let Delivered { verdict, attempt } = delivered;
+pub(super) fn report<I>(
+    delivery: &Delivery<I>,
+    subscriber: &'static str,
+    incoming: &Incoming,
+    delivered: &AttemptVerdict,
+) {
+    let AttemptVerdict { verdict, attempt } = delivered;
     metrics::verdict(verdict.label(), subscriber);
     let ops = &delivery.context.ops;
     if verdict.is_settled() {

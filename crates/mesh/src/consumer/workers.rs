@@ -65,7 +65,7 @@ impl<Context> Done<Context> {
 }
 
 /// How a task ended.
-type Ended<Context> = Result<(Id, Finished<Context>), JoinError>;
+type TaskEnd<Context> = Result<(Id, Finished<Context>), JoinError>;
 
 impl<Context: 'static> Workers<Context> {
     /// Creates a set of at most `most` concurrent workers. Unless a subscriber `shares` transactions, each takes one message.
@@ -75,7 +75,7 @@ impl<Context: 'static> Workers<Context> {
     }
 
     /// Waits for the next worker to finish. `None` if none is running.
-    pub(super) async fn next(&mut self) -> Option<Ended<Context>> {
+    pub(super) async fn next(&mut self) -> Option<TaskEnd<Context>> {
         self.tasks.join_next_with_id().await
     }
 
@@ -208,7 +208,7 @@ impl<I: Inbox> Consumer<I> {
     }
 
     /// Acknowledges or requeues a finished worker's messages, and frees their lanes.
-    pub(super) async fn finish_worker(&mut self, ended: Ended<I::Context>, soft: &CancellationToken) {
+    pub(super) async fn finish_worker(&mut self, ended: TaskEnd<I::Context>, soft: &CancellationToken) {
         match ended {
             Ok((id, Finished::Parked(backlogs, are_stored))) => {
                 self.workers.ended(id, None);

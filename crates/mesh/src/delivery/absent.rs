@@ -12,7 +12,7 @@ use futures_util::future::BoxFuture;
 use protocol::nats::DeclaredSubscriber;
 
 use super::registry::Declaration;
-use super::{ErasedSubscriber, Incoming, Outcome, Prepared, Registry};
+use super::{ErasedSubscriber, Incoming, Prepared, Registry, Setback};
 use crate::handler::failure::Failure;
 use crate::handler::kind::Kind;
 use crate::handler::options::Options;
@@ -22,8 +22,8 @@ use crate::handler::subscriber::Handled;
 const ABSENT: &str = "the replica that received it does not have this subscriber";
 
 /// The outcome of each delivery to an absent subscriber.
-pub(super) fn outcome() -> Outcome {
-    Outcome::Postponed(Duration::ZERO, ABSENT.to_owned())
+pub(super) fn outcome() -> Setback {
+    Setback::Postponed(Duration::ZERO, ABSENT.to_owned())
 }
 
 struct Absent(Declaration);

@@ -10,7 +10,7 @@ use envelope::HOPS_MAX;
 use super::absent;
 use super::execution::abort_late;
 use super::pacing::{Source, bounded};
-use super::{BatchError, Delivery, ErasedSubscriber, Inbox, Incoming, Next, Outage, Outcome, Unit, Verdict};
+use super::{BatchError, Delivery, ErasedSubscriber, Inbox, Incoming, Next, Outage, Setback, Unit, Verdict};
 use crate::base::panics;
 use crate::handler::kind::Kind;
 use crate::handler::tx::limits::SHARED_MAX;
@@ -57,7 +57,7 @@ impl<I: Inbox> Delivery<I> {
                 continue;
             }
             match self.known_obstacle(&*unit.subscriber, &unit.incoming, Source::Broker).await {
-                Ok(Some(why)) => to_park.push((index, (unit, Outcome::Postponed(Duration::ZERO, why)))),
+                Ok(Some(why)) => to_park.push((index, (unit, Setback::Postponed(Duration::ZERO, why)))),
                 // It reserves its start when it runs alone.
                 Ok(None) if unit.subscriber.is_rate_limited() => {}
                 Ok(None) => to_run.push((index, unit)),
@@ -78,7 +78,7 @@ impl<I: Inbox> Delivery<I> {
         verdicts
     }
 
-    async fn park_batch(&self, units: Vec<(Unit<I::Context>, Outcome)>) -> Vec<Option<Verdict>> {
+    async fn park_batch(&self, units: Vec<(Unit<I::Context>, Setback)>) -> Vec<Option<Verdict>> {
         let count = units.len();
         let task = tokio::spawn(self.inbox.clone().park_batch(units));
         let parked = bounded(async { task.await.map_err(|panicked| Outage(panicked.to_string()))? }).await;

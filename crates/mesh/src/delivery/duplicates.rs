@@ -2,7 +2,7 @@
 //!
 //! Only such messages pay for this lookup, and they never share a transaction.
 
-use super::{DeadReason, Delivery, ErasedSubscriber, Inbox, Incoming, Outcome, Verdict};
+use super::{DeadReason, Delivery, ErasedSubscriber, Inbox, Incoming, Setback, Verdict};
 use crate::base::metrics;
 
 impl<I: Inbox> Delivery<I> {
@@ -40,7 +40,7 @@ impl<I: Inbox> Delivery<I> {
             incoming.id()
         );
         let second = incoming.recorded_as(incoming.conflict_id());
-        let outcome = Outcome::Dead(DeadReason::IdConflict, detail);
+        let outcome = Setback::Dead(DeadReason::IdConflict, detail);
         let verdict = self.dead_letter(subscriber, second.as_ref().unwrap_or(incoming), 0, &outcome).await;
         if verdict == outcome.verdict() {
             metrics::id_conflict(subscriber);

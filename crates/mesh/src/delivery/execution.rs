@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tokio::task::{JoinError, JoinHandle};
 
-use super::{Delivery, Ended, ErasedSubscriber, Execution, Inbox, Incoming, Verdict};
+use super::{Delivery, ErasedSubscriber, Execution, ExecutionEnd, Inbox, Incoming, Verdict};
 use crate::base::backoff::Backoff;
 use crate::base::clock::jittered;
 use crate::base::panics;
@@ -34,31 +34,31 @@ pub(super) async fn execute<I: Inbox>(
     incoming: &Arc<Incoming>,
     attempt: u32,
     letter: Option<I::Letter>,
-) -> Ended {
+) -> ExecutionEnd {
     let mut tries = 0;
     loop {
         let found = delivery.inbox.find_rows(incoming).await;
         let ended = guarded(delivery, subscriber, incoming, attempt, letter).await;
-        if let Ended::Failed(failure) = &ended
+        if let ExecutionEnd::Failed(failure) = &ended
             && let Some(input) = failure.quoted_input()
         {
             incoming.note_quoted(input);
         }
         // A failure rolls the handler's own record of its rows back, and a program without a library makes none.
         let is_unrecorded = match ended {
-            Ended::Failed(_) => true,
-            Ended::Settled(Verdict::Handled) => subscriber.kind() == Kind::Webhook(Mode::Claim),
+            ExecutionEnd::Failed(_) => true,
+            ExecutionEnd::Settled(Verdict::Handled) => subscriber.kind() == Kind::Webhook(Mode::Claim),
             _ => false,
         };
         if let Some(found) = found.filter(|_| is_unrecorded) {
             delivery.inbox.store_rows(incoming.id(), subscriber.name(), found).await;
         }
         tries += 1;
-        let Ended::Failed(failure) = &ended else { return ended };
+        let ExecutionEnd::Failed(failure) = &ended else { return ended };
         let is_retried = match failure {
             _ if database_error(failure.error()).is_some_and(has_yielded) => {
                 if tries >= YIELDED_TRIES {
-                    return Ended::Failed(Failure::retry_after(CONFLICT_BACKOFF.longest, failure));
+                    return ExecutionEnd::Failed(Failure::retry_after(CONFLICT_BACKOFF.longest, failure));
                 }
                 true
             }
@@ -67,8 +67,8 @@ pub(super) async fn execute<I: Inbox>(
         };
         if !is_retried {
             return match ended {
-                Ended::Failed(Failure::Conflict(error)) if error.is::<Postponed>() => {
-                    Ended::Failed(Failure::Retry(error))
+                ExecutionEnd::Failed(Failure::Conflict(error)) if error.is::<Postponed>() => {
+                    ExecutionEnd::Failed(Failure::Retry(error))
                 }
                 ended => ended,
             };
@@ -85,7 +85,7 @@ async fn guarded<I: Inbox>(
     incoming: &Arc<Incoming>,
     attempt: u32,
     letter: Option<I::Letter>,
-) -> Ended {
+) -> ExecutionEnd {
     let timeout = subscriber.policy().timeout;
     let execution = Execution { name: subscriber.name(), incoming: Arc::clone(incoming), attempt, letter };
     let running = delivery.running.enter(incoming.id(), subscriber.name());
@@ -101,7 +101,7 @@ async fn guarded<I: Inbox>(
         // Decode inside the task: it runs the contract's own code, which may panic too.
         match subscriber.prepare(&execution.incoming, attempt) {
             Ok(prepared) => inbox.run(execution, prepared).await,
-            Err(error) => Ended::Undecodable(error),
+            Err(error) => ExecutionEnd::Undecodable(error),
         }
     });
     let ended = isolated("the handler", timeout, work).await;
@@ -116,8 +116,8 @@ async fn guarded<I: Inbox>(
 pub(crate) async fn isolated(
     what: &str,
     timeout: Duration,
-    work: impl Future<Output = Ended> + Send + 'static,
-) -> Ended {
+    work: impl Future<Output = ExecutionEnd> + Send + 'static,
+) -> ExecutionEnd {
     let limit = HandlerTimeout::new(timeout);
     let uncounted = Uncounted::default();
     let work = uncounted.attach(limit.attach(panics::reported(work)));
@@ -128,10 +128,10 @@ pub(crate) async fn isolated(
     };
     match ended {
         Some(Ok(ended)) => ended,
-        Some(Err(error)) => Ended::Failed(Failure::Retry(panicked(error))),
+        Some(Err(error)) => ExecutionEnd::Failed(Failure::Retry(panicked(error))),
         None => {
             abort_late(task);
-            Ended::Failed(Failure::Retry(anyhow::anyhow!("{what} took longer than {timeout:?}")))
+            ExecutionEnd::Failed(Failure::Retry(anyhow::anyhow!("{what} took longer than {timeout:?}")))
         }
     }
 }

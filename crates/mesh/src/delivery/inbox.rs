@@ -14,7 +14,7 @@ use super::content::Content;
 use super::dead_letter::DeadLetter;
 use super::registry::Prepared;
 use super::verdict::Outage;
-use super::{Attempts, ErasedSubscriber, Incoming, Next, OrderSetting, Outcome, ReadPosition, Verdict, Waiting};
+use super::{Attempts, ErasedSubscriber, Incoming, Next, OrderSetting, ReadPosition, Setback, Verdict, Waiting};
 use crate::handler::failure::Failure;
 use crate::handler::rate::Rate;
 use crate::handler::tx::{FoundRows, Tx};
@@ -105,7 +105,7 @@ pub(crate) trait Inbox: Clone + Debug + Send + Sync + 'static {
         self,
         execution: Execution<Self::Letter>,
         handler: Box<dyn Prepared<Self::Context>>,
-    ) -> impl Future<Output = Ended> + Send;
+    ) -> impl Future<Output = ExecutionEnd> + Send;
 
     /// Whether failed deliveries are parked at shutdown instead of being returned to the broker.
     const PARKS_AT_SHUTDOWN: bool = false;
@@ -124,7 +124,7 @@ pub(crate) trait Inbox: Clone + Debug + Send + Sync + 'static {
     /// Parks several first deliveries with one commit. Returns `None` for each that must be delivered alone.
     fn park_batch(
         self,
-        units: Vec<(Unit<Self::Context>, Outcome)>,
+        units: Vec<(Unit<Self::Context>, Setback)>,
     ) -> impl Future<Output = Result<Vec<Option<Verdict>>, Outage>> + Send {
         std::future::ready(Ok(vec![None; units.len()]))
     }
@@ -194,7 +194,7 @@ pub(crate) enum Begun {
 
 /// How an execution ended.
 #[derive(Debug)]
-pub(crate) enum Ended {
+pub(crate) enum ExecutionEnd {
     /// Committed, or found settled.
     Settled(Verdict),
     /// An earlier event of the same key blocks the delivery.

@@ -9,7 +9,7 @@ use tokio::sync::oneshot;
 use tracing::Span;
 
 use super::registry::Listed;
-use super::{Delivered, Delivery, ErasedSubscriber, Inbox, Incoming, Next, Unit, Verdict};
+use super::{AttemptVerdict, Delivery, ErasedSubscriber, Inbox, Incoming, Next, Unit, Verdict};
 use crate::base::gathering::Turn;
 use crate::base::sharing::Sample;
 
@@ -20,7 +20,7 @@ impl<I: Inbox> Delivery<I> {
         subscriber: &Arc<dyn ErasedSubscriber<I::Context>>,
         incoming: &Arc<Incoming>,
         next: &mut Next,
-    ) -> Delivered {
+    ) -> AttemptVerdict {
         let may_join = |_: &_| {
             !subscriber.is_rate_limited()
                 && !self.context.runs_alone.contains(subscriber.name())
@@ -42,7 +42,7 @@ impl<I: Inbox> Delivery<I> {
             None => {}
         }
         match in_list.await {
-            Ok(verdict) => Delivered { verdict, attempt: 1 },
+            Ok(verdict) => AttemptVerdict { verdict, attempt: 1 },
             Err(_) => self.deliver(subscriber, incoming, next).await,
         }
     }

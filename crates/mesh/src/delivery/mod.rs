@@ -15,7 +15,6 @@ mod inbox;
 mod incoming;
 mod lists;
 mod order;
-mod outcome;
 pub(crate) mod pacing;
 mod permits;
 mod poison;
@@ -24,6 +23,7 @@ mod read_position;
 pub(crate) mod registry;
 pub(crate) mod reporting;
 mod running;
+mod setback;
 mod setting;
 mod unscoped;
 mod verdict;
@@ -51,11 +51,11 @@ use running::{Executions, RUNNING_DELAY};
 
 pub(crate) use attempts::{Attempts, Next};
 pub(crate) use held::{HeldMessages, WAIT_MAX};
-pub(crate) use inbox::{BatchError, Begun, Ended, Execution, Inbox, Unit};
+pub(crate) use inbox::{BatchError, Begun, Execution, ExecutionEnd, Inbox, Unit};
 pub(crate) use incoming::Incoming;
-pub(crate) use outcome::{Outcome, QUEUED};
 pub(crate) use read_position::ReadPosition;
 pub(crate) use registry::{ErasedSubscriber, Prepared, Registry, Runs};
+pub(crate) use setback::{QUEUED, Setback};
 pub(crate) use setting::{DeclaredOrder, OrderSetting};
 pub(crate) use verdict::Outage;
 pub use verdict::{DeadReason, ParkReason, Retry, RetryCause, Verdict};
@@ -66,7 +66,7 @@ const OUTAGE_DELAY: Duration = Duration::from_secs(1);
 
 /// The verdict of one delivery and the number of its attempt, which is 0 if none began.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Delivered {
+pub(crate) struct AttemptVerdict {
     pub(crate) verdict: Verdict,
     pub(crate) attempt: u32,
 }
@@ -126,8 +126,8 @@ impl<I: Inbox> Delivery<I> {
         subscriber: &Arc<dyn ErasedSubscriber<I::Context>>,
         incoming: &Arc<Incoming>,
         next: &mut Next,
-    ) -> Delivered {
-        let not_begun = |verdict| Delivered { verdict, attempt: 0 };
+    ) -> AttemptVerdict {
+        let not_begun = |verdict| AttemptVerdict { verdict, attempt: 0 };
         let recorded = match self.as_recorded(subscriber.name(), incoming).await {
             Ok(recorded) => recorded,
             Err(error) => return not_begun(self.unavailable(&error)),
@@ -176,7 +176,7 @@ impl<I: Inbox> Delivery<I> {
             Verdict::Retry(Retry { cause: RetryCause::Running, .. }) => Next::Count,
             _ => Next::again(attempt),
         };
-        Delivered { verdict, attempt }
+        AttemptVerdict { verdict, attempt }
     }
 
     /// Parks a delivery whose `attempt` failed here, because the process stops before the retry. The broker would let later
@@ -190,7 +190,7 @@ impl<I: Inbox> Delivery<I> {
     /// Parks a delivery for an automatic retry, which holds back its key as its lane would. Returns false if that cannot be
     /// stored.
     pub(crate) async fn park(&self, subscriber: &'static str, incoming: &Incoming, attempt: u32, why: &str) -> bool {
-        let outcome = Outcome::Displaced(Duration::ZERO, why.to_owned());
+        let outcome = Setback::Displaced(Duration::ZERO, why.to_owned());
         let Ok(recorded) = self.as_recorded(subscriber, incoming).await else { return false };
         self.dead_letter(subscriber, recorded.as_deref().unwrap_or(incoming), attempt, &outcome).await.is_settled()
     }
@@ -202,19 +202,21 @@ impl<I: Inbox> Delivery<I> {
         incoming: &Arc<Incoming>,
         attempt: u32,
         letter: I::Letter,
-    ) -> Ended {
+    ) -> ExecutionEnd {
         if self.is_running(incoming, subscriber.name()) {
-            return Ended::Elsewhere;
+            return ExecutionEnd::Elsewhere;
         }
         let readable = match self.readable_version(&**subscriber, incoming).await {
             Ok(readable) => readable.map(Arc::new),
-            Err(Outage(why)) => return Ended::Outage(why),
+            Err(Outage(why)) => return ExecutionEnd::Outage(why),
         };
         let incoming = readable.as_ref().unwrap_or(incoming);
         if let Err(ended) = self.pace(&**subscriber, incoming, Source::Parked).await {
             return ended;
         }
-        let Some(_permit) = self.permit_of_letter(&**subscriber, incoming).await else { return Ended::Elsewhere };
+        let Some(_permit) = self.permit_of_letter(&**subscriber, incoming).await else {
+            return ExecutionEnd::Elsewhere;
+        };
         execute(self, subscriber, incoming, attempt, Some(letter)).await
     }
 
@@ -228,7 +230,7 @@ impl<I: Inbox> Delivery<I> {
             Ok(metadata) if metadata.hops > HOPS_MAX => {
                 let detail = format!("{} reactions from its root", metadata.hops);
                 return self
-                    .dead_letter(subscriber.name(), incoming, attempt, &Outcome::Parked(ParkReason::Loop, detail))
+                    .dead_letter(subscriber.name(), incoming, attempt, &Setback::Parked(ParkReason::Loop, detail))
                     .await;
             }
             Ok(metadata) => metadata,
@@ -248,7 +250,7 @@ impl<I: Inbox> Delivery<I> {
         attempt: u32,
         error: &DecodeError,
     ) -> Verdict {
-        let outcome = Outcome::Parked(ParkReason::Undecodable(error.reason()), describe(error));
+        let outcome = Setback::Parked(ParkReason::Undecodable(error.reason()), describe(error));
         self.dead_letter(subscriber.name(), incoming, attempt, &outcome).await
     }
 
@@ -258,30 +260,30 @@ impl<I: Inbox> Delivery<I> {
         incoming: &Incoming,
         metadata: &Metadata,
         attempt: u32,
-        ended: Ended,
+        ended: ExecutionEnd,
     ) -> Verdict {
         let name = subscriber.name();
         match ended {
-            Ended::Settled(verdict) => verdict,
-            Ended::Behind(event) => {
+            ExecutionEnd::Settled(verdict) => verdict,
+            ExecutionEnd::Behind(event) => {
                 let detail = format!("{event} of the same key is kept as a dead letter");
-                self.postpone(&**subscriber, incoming, attempt, &Outcome::Parked(ParkReason::Behind(event), detail))
+                self.postpone(&**subscriber, incoming, attempt, &Setback::Parked(ParkReason::Behind(event), detail))
                     .await
             }
-            Ended::Queued(_) if self.order_setting.excludes(name) => {
-                let outcome = Outcome::Postponed(Duration::ZERO, QUEUED.to_owned());
+            ExecutionEnd::Queued(_) if self.order_setting.excludes(name) => {
+                let outcome = Setback::Postponed(Duration::ZERO, QUEUED.to_owned());
                 self.postpone(&**subscriber, incoming, attempt, &outcome).await
             }
-            Ended::Queued(_) => self.postpone(&**subscriber, incoming, attempt, &Outcome::Queued).await,
-            Ended::Undecodable(error) => self.undecodable(subscriber, incoming, attempt, &error).await,
-            Ended::Elsewhere => self.running_already(),
-            Ended::Outage(why) => self.unavailable(&incoming.for_log(&why)),
-            Ended::Failed(Failure::Outage(error)) => self.unavailable(&incoming.for_log(&text_of(&error))),
-            Ended::Failed(Failure::Reject(error)) => self.rejected(name, incoming, attempt, &error).await,
-            Ended::Failed(failure) => {
+            ExecutionEnd::Queued(_) => self.postpone(&**subscriber, incoming, attempt, &Setback::Queued).await,
+            ExecutionEnd::Undecodable(error) => self.undecodable(subscriber, incoming, attempt, &error).await,
+            ExecutionEnd::Elsewhere => self.running_already(),
+            ExecutionEnd::Outage(why) => self.unavailable(&incoming.for_log(&why)),
+            ExecutionEnd::Failed(Failure::Outage(error)) => self.unavailable(&incoming.for_log(&text_of(&error))),
+            ExecutionEnd::Failed(Failure::Reject(error)) => self.rejected(name, incoming, attempt, &error).await,
+            ExecutionEnd::Failed(failure) => {
                 let error = failure.to_string();
                 if let Some(delay) = failure.requested_delay() {
-                    return self.postpone(&**subscriber, incoming, attempt, &Outcome::Postponed(delay, error)).await;
+                    return self.postpone(&**subscriber, incoming, attempt, &Setback::Postponed(delay, error)).await;
                 }
                 let logged = incoming.for_log(&error);
                 tracing::warn!(subscriber = name, event = %metadata.id, attempt, error = %logged, "the handler failed");
@@ -298,7 +300,7 @@ impl<I: Inbox> Delivery<I> {
                 return self.unavailable(&outage);
             }
         }
-        self.dead_letter(name, incoming, attempt, &Outcome::of_rejection(error)).await
+        self.dead_letter(name, incoming, attempt, &Setback::of_rejection(error)).await
     }
 
     async fn failed(
@@ -324,11 +326,11 @@ impl<I: Inbox> Delivery<I> {
                 return self.running_already();
             }
             let outcome = if is_last {
-                Outcome::Dead(DeadReason::AttemptsExhausted, error.to_owned())
+                Setback::Dead(DeadReason::AttemptsExhausted, error.to_owned())
             } else if has_opted_out || wait > WAIT_MAX || subscriber.is_rate_limited() {
-                Outcome::Parked(ParkReason::Retrying(after), error.to_owned())
+                Setback::Parked(ParkReason::Retrying(after), error.to_owned())
             } else {
-                Outcome::Displaced(after, error.to_owned())
+                Setback::Displaced(after, error.to_owned())
             };
             return self.store(subscriber.name(), subscriber.tenant(incoming), incoming, attempt, &outcome).await;
         }
@@ -342,7 +344,7 @@ impl<I: Inbox> Delivery<I> {
         subscriber: &dyn ErasedSubscriber<I::Context>,
         incoming: &Incoming,
         attempt: u32,
-        outcome: &Outcome,
+        outcome: &Setback,
     ) -> Verdict {
         self.store(subscriber.name(), subscriber.tenant(incoming), incoming, attempt.saturating_sub(1), outcome).await
     }
@@ -353,7 +355,7 @@ impl<I: Inbox> Delivery<I> {
         subscriber: &'static str,
         incoming: &Incoming,
         attempt: u32,
-        outcome: &Outcome,
+        outcome: &Setback,
     ) -> Verdict {
         self.store(subscriber, None, incoming, attempt, outcome).await
     }
@@ -364,14 +366,14 @@ impl<I: Inbox> Delivery<I> {
         tenant: Option<i64>,
         incoming: &Incoming,
         attempt: u32,
-        outcome: &Outcome,
+        outcome: &Setback,
     ) -> Verdict {
         let event_type = incoming.event_type_text();
         let letter =
             DeadLetter { tenant, ..outcome.letter(subscriber, incoming, &event_type, attempt, self.context.build) };
         match self.inbox.dead_letter(&letter).await {
             Ok(false) => Verdict::Duplicate,
-            Ok(true) if matches!(outcome, Outcome::Postponed(..) | Outcome::Queued) => outcome.verdict(),
+            Ok(true) if matches!(outcome, Setback::Postponed(..) | Setback::Queued) => outcome.verdict(),
             Ok(true) => {
                 reporting::kept(&self.context, &letter, incoming);
                 outcome.verdict()
@@ -382,7 +384,7 @@ impl<I: Inbox> Delivery<I> {
 
     /// Parks a message that cannot be routed to a subscriber because its subject cannot be parsed.
     pub(crate) async fn park_unroutable(&self, incoming: &Incoming, detail: String) -> Verdict {
-        let outcome = Outcome::Parked(ParkReason::Undecodable("unroutable"), detail);
+        let outcome = Setback::Parked(ParkReason::Undecodable("unroutable"), detail);
         self.dead_letter("-", incoming, 1, &outcome).await
     }
 

@@ -11,7 +11,7 @@ use protocol::subscriber::Pause;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use super::{Delivery, Ended, ErasedSubscriber, Inbox, Incoming, Outage};
+use super::{Delivery, ErasedSubscriber, ExecutionEnd, Inbox, Incoming, Outage};
 use crate::base::patience;
 use crate::handler::failure::Postponed;
 use crate::handler::rate::Rate;
@@ -129,11 +129,11 @@ impl<I: Inbox> Delivery<I> {
         subscriber: &dyn ErasedSubscriber<I::Context>,
         incoming: &Incoming,
         source: Source,
-    ) -> Result<(), Ended> {
+    ) -> Result<(), ExecutionEnd> {
         match self.obstacle(subscriber, incoming, source).await {
             Ok(None) => Ok(()),
-            Ok(Some(why)) => Err(Ended::Failed(Postponed { delay: Duration::ZERO, why }.into())),
-            Err(Outage(why)) => Err(Ended::Outage(why)),
+            Ok(Some(why)) => Err(ExecutionEnd::Failed(Postponed { delay: Duration::ZERO, why }.into())),
+            Err(Outage(why)) => Err(ExecutionEnd::Outage(why)),
         }
     }
 

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use tokio::sync::{Mutex, OwnedMutexGuard};
 
-use super::outcome::Outcome;
+use super::setback::Setback;
 use super::{Attempts, DeadReason, Delivery, ErasedSubscriber, Inbox, Incoming, Next, Outage, Verdict};
 
 /// Runs suspects one at a time in this process, whether they come from the broker or from dead letters. Clones share the permit.
@@ -100,7 +100,7 @@ impl<I: Inbox> Delivery<I> {
     /// Dead-letters a delivery whose attempts are exhausted.
     pub(super) async fn spent(&self, subscriber: &'static str, incoming: &Incoming, attempts: u32) -> Verdict {
         let detail = "every execution failed or ended the process".to_owned();
-        self.dead_letter(subscriber, incoming, attempts, &Outcome::Dead(DeadReason::AttemptsExhausted, detail)).await
+        self.dead_letter(subscriber, incoming, attempts, &Setback::Dead(DeadReason::AttemptsExhausted, detail)).await
     }
 }
 

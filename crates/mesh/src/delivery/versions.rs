@@ -10,7 +10,7 @@ use std::time::Duration;
 use envelope::DecodeError;
 
 use super::{
-    Delivery, ErasedSubscriber, Inbox, Incoming, Outage, Outcome, ParkReason, Registry, Retry, RetryCause, Verdict,
+    Delivery, ErasedSubscriber, Inbox, Incoming, Outage, ParkReason, Registry, Retry, RetryCause, Setback, Verdict,
     reporting,
 };
 use crate::base::clock::jittered;
@@ -138,7 +138,7 @@ impl<I: Inbox> Delivery<I> {
             return Verdict::Retry(Retry { after, cause: RetryCause::NewerVersion });
         }
         let error = DecodeError::NewerMajor { got, known: subscriber.event_type().major };
-        let outcome = Outcome::Parked(ParkReason::NewerVersion, error.to_string());
+        let outcome = Setback::Parked(ParkReason::NewerVersion, error.to_string());
         self.dead_letter(subscriber.name(), incoming, 0, &outcome).await
     }
 
@@ -154,7 +154,7 @@ impl<I: Inbox> Delivery<I> {
             return Verdict::Retry(Retry { after: NEXT_VERSION_DELAY, cause: RetryCause::NewerVersion });
         }
         let error = DecodeError::NoLift { from: got };
-        let outcome = Outcome::Parked(ParkReason::Undecodable(error.reason()), error.to_string());
+        let outcome = Setback::Parked(ParkReason::Undecodable(error.reason()), error.to_string());
         self.dead_letter(subscriber.name(), incoming, 0, &outcome).await
     }
 

@@ -9,7 +9,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::MethodRouter;
 use sha2::{Digest, Sha256};
 
-use super::problem::{Kind, Problem};
+use super::problem::{Problem, ProblemType};
 use crate::base::config::ConfigError;
 
 /// Shorter tokens could be guessed.
@@ -87,7 +87,7 @@ async fn admit(State(token): State<BearerToken>, request: Request, next: Next) -
         return next.run(request).await;
     }
     let detail = format!("this operation takes the token of {} in `Authorization: Bearer`", token.variable);
-    Problem::new(StatusCode::UNAUTHORIZED, Kind::Unauthorized, detail).into_response()
+    Problem::new(StatusCode::UNAUTHORIZED, ProblemType::Unauthorized, detail).into_response()
 }
 
 #[cfg(test)]

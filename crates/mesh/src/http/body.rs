@@ -13,7 +13,7 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use super::locate::field_at;
-use super::problem::Kind;
+use super::problem::ProblemType;
 use super::{BODY_BYTES_MAX, FieldError, Problem};
 
 /// How long a client may take to send its body.
@@ -38,7 +38,7 @@ pub(super) struct Parsed<T> {
 
 /// Reads the whole body.
 pub(super) async fn read(body: Body) -> Result<Bytes, Problem> {
-    let late = |_| Problem::new(StatusCode::REQUEST_TIMEOUT, Kind::Timeout, "the body did not arrive in time");
+    let late = |_| Problem::new(StatusCode::REQUEST_TIMEOUT, ProblemType::Timeout, "the body did not arrive in time");
     tokio::time::timeout(READ_TIMEOUT, collect(body)).await.map_err(late)?
 }
 
@@ -62,7 +62,7 @@ async fn collect(body: Body) -> Result<Bytes, Problem> {
 
 fn too_large(limit: usize) -> Problem {
     let detail = format!("the body has more than {limit} bytes");
-    Problem::new(StatusCode::PAYLOAD_TOO_LARGE, Kind::TooLarge, detail)
+    Problem::new(StatusCode::PAYLOAD_TOO_LARGE, ProblemType::TooLarge, detail)
 }
 
 /// Deserializes a body. An empty body is read as `{}`, for operations that need no input.
@@ -89,7 +89,7 @@ fn check_encoding(headers: &HeaderMap) -> Result<(), Problem> {
         let mut codings = given.iter().flat_map(|value| value.split(',')).map(str::trim);
         if let Some(coding) = codings.find(|coding| !coding.is_empty() && !coding.eq_ignore_ascii_case(plain)) {
             let detail = format!("{name} {coding:?} is not supported: send the body uncompressed");
-            return Err(Problem::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, Kind::MediaType, detail));
+            return Err(Problem::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, ProblemType::MediaType, detail));
         }
     }
     Ok(())
@@ -108,7 +108,7 @@ fn check_content_type(headers: &HeaderMap) -> Result<(), Problem> {
         return Ok(());
     }
     let detail = "the content type must be application/json in UTF-8";
-    Err(Problem::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, Kind::MediaType, detail))
+    Err(Problem::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, ProblemType::MediaType, detail))
 }
 
 /// Maps a profile error: 413 for size, 400 for malformed JSON, 422 for JSON that not every consumer could represent.

@@ -22,7 +22,7 @@ use envelope::FlowContext;
 use sha2::{Digest, Sha256};
 use uuid::Uuid;
 
-use super::problem::Kind;
+use super::problem::ProblemType;
 use super::reply::Rendered;
 use super::secrets::{self, Redacted};
 use super::{Problem, credentials};
@@ -409,7 +409,7 @@ pub(super) async fn store_all(tx: &mut Tx, operation: &str, done: &[(&Claim, Uui
 pub(super) fn in_progress() -> Problem {
     Problem::new(
         StatusCode::CONFLICT,
-        Kind::RequestInProgress,
+        ProblemType::RequestInProgress,
         "a request with this Idempotency-Key is still running; its reply can be had by repeating it",
     )
     .retry_after(std::time::Duration::from_secs(1))
@@ -418,8 +418,12 @@ pub(super) fn in_progress() -> Problem {
 /// 422: the key belongs to another request.
 pub(super) fn reused() -> Problem {
     let detail = "was used for a request with another path, body or credentials";
-    Problem::new(StatusCode::UNPROCESSABLE_ENTITY, Kind::IdempotencyKeyReused, format!("this Idempotency-Key {detail}"))
-        .with_field("Idempotency-Key", detail)
+    Problem::new(
+        StatusCode::UNPROCESSABLE_ENTITY,
+        ProblemType::IdempotencyKeyReused,
+        format!("this Idempotency-Key {detail}"),
+    )
+    .with_field("Idempotency-Key", detail)
 }
 
 #[cfg(test)]

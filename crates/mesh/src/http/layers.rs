@@ -11,7 +11,7 @@ use envelope::TraceContext;
 use tokio::time::Instant;
 use tracing::{Instrument, Span, field};
 
-use super::problem::Kind;
+use super::problem::ProblemType;
 use super::{Problem, admin};
 use crate::base::redaction::for_log;
 use crate::base::telemetry::{conventions, trace};
@@ -111,11 +111,11 @@ async fn describe(response: Response, path: String) -> Response {
     let (mut parts, body) = response.into_parts();
     let text = to_bytes(body, DETAIL_BYTES_MAX).await.unwrap_or_default();
     let (kind, fallback) = match parts.status {
-        StatusCode::NOT_FOUND => (Kind::NotFound, "there is nothing at this path"),
-        StatusCode::METHOD_NOT_ALLOWED => (Kind::MethodNotAllowed, "this path does not take this method"),
-        StatusCode::PAYLOAD_TOO_LARGE => (Kind::TooLarge, "the body is too large"),
-        status if status.is_client_error() => (Kind::BadRequest, "the request cannot be read"),
-        _ => (Kind::Internal, "the request failed inside the service"),
+        StatusCode::NOT_FOUND => (ProblemType::NotFound, "there is nothing at this path"),
+        StatusCode::METHOD_NOT_ALLOWED => (ProblemType::MethodNotAllowed, "this path does not take this method"),
+        StatusCode::PAYLOAD_TOO_LARGE => (ProblemType::TooLarge, "the body is too large"),
+        status if status.is_client_error() => (ProblemType::BadRequest, "the request cannot be read"),
+        _ => (ProblemType::Internal, "the request failed inside the service"),
     };
     let detail = if text.is_empty() { fallback.to_owned() } else { String::from_utf8_lossy(&text).into_owned() };
     let problem = Problem::new(parts.status, kind, detail).at(path).into_response();

@@ -29,11 +29,11 @@ pub(super) const GROUP_MAX: usize = 128;
 pub(super) struct Member<O: Operation> {
     call: Arc<Call<O>>,
     span: Span,
-    ended: oneshot::Sender<Ended>,
+    ended: oneshot::Sender<MemberEnd>,
 }
 
 /// How a shared transaction ended for one request.
-enum Ended {
+enum MemberEnd {
     Done(Rendered),
     /// The request must be rerun alone.
     RunAlone,
@@ -58,26 +58,26 @@ pub(super) async fn settle<O: Operation>(
             return transaction::settle(operation, mesh, &call).await.inspect(|_| turn.end_with(sample(1)));
         }
         let ends = run(operation, mesh, &members).await;
-        turn.end_with(sample(ends.iter().filter(|ended| matches!(ended, Ended::Done(_))).count()));
+        turn.end_with(sample(ends.iter().filter(|ended| matches!(ended, MemberEnd::Done(_))).count()));
         for (member, ended) in members.into_iter().zip(ends) {
             // Members wait in tasks that only the end of the process cancels.
             let _ = member.ended.send(ended);
         }
     }
     // No outcome arrives if the leader's connection was abandoned.
-    match outcome.await.unwrap_or(Ended::InDoubt) {
-        Ended::Done(reply) => Ok(reply.into_response()),
-        Ended::RunAlone => transaction::settle(operation, mesh, &call).await,
+    match outcome.await.unwrap_or(MemberEnd::InDoubt) {
+        MemberEnd::Done(reply) => Ok(reply.into_response()),
+        MemberEnd::RunAlone => transaction::settle(operation, mesh, &call).await,
         // The idempotency key tells another run whether the commit has happened.
-        Ended::InDoubt if call.claim.is_some() => {
+        MemberEnd::InDoubt if call.claim.is_some() => {
             transaction::settle(operation, mesh, &call).await.map_err(Problem::in_doubt)
         }
-        Ended::InDoubt => Err(Problem::outcome_unknown()),
+        MemberEnd::InDoubt => Err(Problem::outcome_unknown()),
     }
 }
 
-async fn run<O: Operation>(operation: &O, mesh: &Mesh, members: &[Member<O>]) -> Vec<Ended> {
-    let all_alone = || members.iter().map(|_| Ended::RunAlone).collect();
+async fn run<O: Operation>(operation: &O, mesh: &Mesh, members: &[Member<O>]) -> Vec<MemberEnd> {
+    let all_alone = || members.iter().map(|_| MemberEnd::RunAlone).collect();
     let Ok(mut tx) = mesh.begin_shared().await else { return all_alone() };
     let replies = match work(operation, &mut tx, members).await {
         Ok(replies) => replies,
@@ -99,10 +99,10 @@ async fn run<O: Operation>(operation: &O, mesh: &Mesh, members: &[Member<O>]) ->
     let end = |(member, reply): (&Member<O>, Option<Rendered>)| match (&committed, reply, &member.call.claim) {
         (Ok(()), Some(reply), claim) => {
             claim.iter().for_each(|_| metrics::idempotent_request(O::NAME, KeyState::New.outcome()));
-            Ended::Done(reply)
+            MemberEnd::Done(reply)
         }
-        (Err(error), Some(_), _) if is_outage(error) => Ended::InDoubt,
-        _ => Ended::RunAlone,
+        (Err(error), Some(_), _) if is_outage(error) => MemberEnd::InDoubt,
+        _ => MemberEnd::RunAlone,
     };
     members.iter().zip(replies).map(end).collect()
 }

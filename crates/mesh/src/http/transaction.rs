@@ -58,13 +58,13 @@ fn runs_max(race: Race) -> u32 {
 async fn run_once<O: Operation>(operation: &O, mesh: &Mesh, call: &Call<O>) -> Result<Response, Problem> {
     let mut tx = mesh.begin(O::NAME, call.root_id).await?;
     match work(operation, &mut tx, call).await {
-        Ok(Outcome::Done(reply)) => {
+        Ok(RequestWork::Done(reply)) => {
             failpoints::hit("api.before_commit");
             tx.commit().await.map_err(|error| not_committed(error, call.claim.as_ref()))?;
             failpoints::hit("api.after_commit_before_reply");
             Ok(reply.into_response())
         }
-        Ok(Outcome::DoneBefore(reply)) => {
+        Ok(RequestWork::DoneBefore(reply)) => {
             undo(tx).await;
             let mut response = reply.into_response();
             response.headers_mut().insert(REPLAYED, HeaderValue::from_static("true"));
@@ -78,20 +78,20 @@ async fn run_once<O: Operation>(operation: &O, mesh: &Mesh, call: &Call<O>) -> R
 }
 
 /// The outcome of the transaction.
-enum Outcome {
+enum RequestWork {
     /// The work is done once this commits.
     Done(Rendered),
     /// An earlier request with this key did it.
     DoneBefore(Rendered),
 }
 
-async fn work<O: Operation>(operation: &O, tx: &mut Tx, call: &Call<O>) -> Result<Outcome, Problem> {
+async fn work<O: Operation>(operation: &O, tx: &mut Tx, call: &Call<O>) -> Result<RequestWork, Problem> {
     if let Some(claim) = &call.claim {
         let found = idempotency::claim(tx, claim).await?;
         metrics::idempotent_request(O::NAME, found.outcome());
         match found {
             KeyState::New => {}
-            KeyState::Reply(reply) => return Ok(Outcome::DoneBefore(reply)),
+            KeyState::Reply(reply) => return Ok(RequestWork::DoneBefore(reply)),
             KeyState::Running => return Err(idempotency::in_progress()),
             KeyState::OtherRequest => return Err(idempotency::reused()),
         }
@@ -101,7 +101,7 @@ async fn work<O: Operation>(operation: &O, tx: &mut Tx, call: &Call<O>) -> Resul
         idempotency::store(tx, claim, call.root_id, &secrets::reply_to_store::<O>(&reply)).await?;
     }
     record::store(tx).await?;
-    Ok(Outcome::Done(reply))
+    Ok(RequestWork::Done(reply))
 }
 
 /// Handles a failed COMMIT. If its response was lost it may have succeeded: with a key a rerun finds out, without one only the

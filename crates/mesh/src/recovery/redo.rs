@@ -19,7 +19,9 @@ use super::subscribers::Subscribers;
 use super::{RecoveryError, letters};
 use crate::base::context::ServiceContext;
 use crate::delivery::execution::isolated;
-use crate::delivery::{Delivery, Ended, ErasedSubscriber, Execution, Inbox, Incoming, Next, Prepared, Runs, Verdict};
+use crate::delivery::{
+    Delivery, ErasedSubscriber, Execution, ExecutionEnd, Inbox, Incoming, Next, Prepared, Runs, Verdict,
+};
 use crate::handler::failure::{Failure, Postponed};
 use crate::handler::kind::Kind;
 use crate::handler::replayable::{ErasedReplay, Redo};
@@ -62,7 +64,7 @@ impl Work for Redoer<'_> {
         let events = self.events(&step.sequences).await?;
         let ended = match self.restored_cause(step, &events).await? {
             Some(cause) if cause.subscriber.kind() == Kind::Absent => {
-                Ended::Failed(Failure::Reject(Unrepeatable("this build does not have its subscriber").into()))
+                ExecutionEnd::Failed(Failure::Reject(Unrepeatable("this build does not have its subscriber").into()))
             }
             Some(cause) => self.handle(cause, events).await,
             None => self.redo(events).await,
@@ -103,7 +105,7 @@ impl Work for Redoer<'_> {
         let (sender, mut receiver) = oneshot::channel();
         let ended = isolated("it", timeout, async {
             let sent = running.await.map(|rehearsed| sender.send(rehearsed));
-            sent.map_or_else(Ended::Failed, |_| Ended::Settled(Verdict::Handled))
+            sent.map_or_else(ExecutionEnd::Failed, |_| ExecutionEnd::Settled(Verdict::Handled))
         });
         Ok(outcome(ended.await)?.ok().and_then(|_| receiver.try_recv().ok()))
     }
@@ -208,7 +210,7 @@ impl Redoer<'_> {
     }
 
     /// Handles a delivery that has to publish `events`, or nothing if there are none.
-    async fn handle(&self, Cause { subscriber, incoming, letter }: Cause, events: Vec<StoredEvent>) -> Ended {
+    async fn handle(&self, Cause { subscriber, incoming, letter }: Cause, events: Vec<StoredEvent>) -> ExecutionEnd {
         let inbox = self.delivery.inbox.clone();
         let fence = Arc::clone(&self.fence);
         let timeout = subscriber.policy().timeout;
@@ -218,7 +220,7 @@ impl Redoer<'_> {
         isolated("it", timeout, async move {
             let mut handler = match subscriber.prepare(&execution.incoming, execution.attempt) {
                 Ok(handler) => handler,
-                Err(error) => return Ended::Undecodable(error),
+                Err(error) => return ExecutionEnd::Undecodable(error),
             };
             let remote = match handler.runs() {
                 Runs::InTransaction | Runs::AfterStep(_) => None,
@@ -232,11 +234,12 @@ impl Redoer<'_> {
                 return inbox.run(execution, Box::new(Compared { handler, events, fence })).await;
             };
             match inbox.redo_in_library(execution, &*remote, &events).await {
-                Ended::Settled(Verdict::Handled) => {
+                ExecutionEnd::Settled(Verdict::Handled) => {
                     let recorded = inbox.context.links.bound(record_apart(&database, &inbox.context, &fence, &events));
-                    recorded
-                        .await
-                        .map_or_else(|it| Ended::Outage(it.to_string()), |()| Ended::Settled(Verdict::Handled))
+                    recorded.await.map_or_else(
+                        |it| ExecutionEnd::Outage(it.to_string()),
+                        |()| ExecutionEnd::Settled(Verdict::Handled),
+                    )
                 }
                 ended => ended,
             }
@@ -245,10 +248,12 @@ impl Redoer<'_> {
     }
 
     /// Repeats the request or the timer tick that published `events`.
-    async fn redo(&self, events: Vec<StoredEvent>) -> Ended {
-        let Some(first) = events.first() else { return Ended::Settled(Verdict::Handled) };
+    async fn redo(&self, events: Vec<StoredEvent>) -> ExecutionEnd {
+        let Some(first) = events.first() else { return ExecutionEnd::Settled(Verdict::Handled) };
         if self.subscriber(first.emitter()).is_some() && !first.is_scheduled() {
-            return Ended::Failed(Failure::Reject(Unrepeatable("its cause is not among the lost deliveries").into()));
+            return ExecutionEnd::Failed(Failure::Reject(
+                Unrepeatable("its cause is not among the lost deliveries").into(),
+            ));
         }
         // The newest version of the first event.
         let root = events.iter().rfind(|event| event.occurrence() == first.occurrence()).unwrap_or(first).clone();
@@ -278,7 +283,7 @@ impl Redoer<'_> {
         };
         let transaction = self.context().links.bound(transaction);
         isolated("it", REDO_WITHIN.saturating_mul(2), async {
-            transaction.await.map_or_else(Ended::Failed, |()| Ended::Settled(Verdict::Handled))
+            transaction.await.map_or_else(ExecutionEnd::Failed, |()| ExecutionEnd::Settled(Verdict::Handled))
         })
         .await
     }
@@ -386,26 +391,26 @@ async fn record_apart(
 }
 
 /// Classifies an execution. An outage is the outer error and ends the iteration. The inner error completes the phrase "now it".
-fn outcome(ended: Ended) -> Result<Result<Verdict, String>, RecoveryError> {
+fn outcome(ended: ExecutionEnd) -> Result<Result<Verdict, String>, RecoveryError> {
     Ok(Err(match ended {
-        Ended::Settled(verdict) => return Ok(Ok(verdict)),
-        Ended::Outage(why) => return Err(RecoveryError::Outage(why)),
-        Ended::Failed(failure)
+        ExecutionEnd::Settled(verdict) => return Ok(Ok(verdict)),
+        ExecutionEnd::Outage(why) => return Err(RecoveryError::Outage(why)),
+        ExecutionEnd::Failed(failure)
             if matches!(failure, Failure::Outage(_)) || database_error(failure.error()).is_some_and(is_outage) =>
         {
             return Err(RecoveryError::Outage(failure.to_string()));
         }
         // A library's transaction has only lost to another one, which is no reason to hold its key.
-        Ended::Failed(Failure::Conflict(error)) if error.is::<Postponed>() => {
+        ExecutionEnd::Failed(Failure::Conflict(error)) if error.is::<Postponed>() => {
             return Err(RecoveryError::Outage(error.to_string()));
         }
-        Ended::Failed(failure) => match failure.error().downcast_ref::<Diverged>() {
+        ExecutionEnd::Failed(failure) => match failure.error().downcast_ref::<Diverged>() {
             Some(diverged) => diverged.now.clone(),
             None if failure.error().is::<Unrepeatable>() => failure.to_string(),
             None => format!("fails: {failure}"),
         },
-        Ended::Behind(event) | Ended::Queued(event) => format!("waits for the dead letter of {event}"),
-        Ended::Elsewhere => "is a dead letter that is discarded or in use".to_owned(),
-        Ended::Undecodable(error) => format!("cannot decode its cause: {error}"),
+        ExecutionEnd::Behind(event) | ExecutionEnd::Queued(event) => format!("waits for the dead letter of {event}"),
+        ExecutionEnd::Elsewhere => "is a dead letter that is discarded or in use".to_owned(),
+        ExecutionEnd::Undecodable(error) => format!("cannot decode its cause: {error}"),
     }))
 }

@@ -54,21 +54,21 @@ impl Tracer<'_> {
     }
 
     /// Takes the next step, or stops at the end of the path.
-    fn step(self, choices: &'static [&'static str]) -> Result<Step<Self>, Error> {
+    fn step(self, choices: &'static [&'static str]) -> Result<Nested<Self>, Error> {
         match self.path.split_first() {
-            Some((name, path)) => Ok(Step { name, inner: Some(Self { path, found: self.found }) }),
+            Some((name, path)) => Ok(Nested { name, inner: Some(Self { path, found: self.found }) }),
             None => self.stop(choices),
         }
     }
 }
 
 /// A struct, list or enum with one member.
-struct Step<T> {
+struct Nested<T> {
     name: &'static str,
     inner: Option<T>,
 }
 
-impl<T> Step<T> {
+impl<T> Nested<T> {
     fn inner(&mut self) -> Result<T, Error> {
         self.inner.take().ok_or_else(|| Error::custom("traced"))
     }
@@ -132,7 +132,7 @@ impl<'de> Deserializer<'de> for Tracer<'_> {
     }
 }
 
-impl<'de> de::SeqAccess<'de> for Step<Tracer<'_>> {
+impl<'de> de::SeqAccess<'de> for Nested<Tracer<'_>> {
     type Error = Error;
 
     fn next_element_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<Option<S::Value>, Error> {
@@ -140,7 +140,7 @@ impl<'de> de::SeqAccess<'de> for Step<Tracer<'_>> {
     }
 }
 
-impl<'de> de::MapAccess<'de> for Step<Tracer<'_>> {
+impl<'de> de::MapAccess<'de> for Nested<Tracer<'_>> {
     type Error = Error;
 
     fn next_key_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<Option<S::Value>, Error> {
@@ -152,7 +152,7 @@ impl<'de> de::MapAccess<'de> for Step<Tracer<'_>> {
     }
 }
 
-impl<'de, 'a> de::EnumAccess<'de> for Step<Tracer<'a>> {
+impl<'de, 'a> de::EnumAccess<'de> for Nested<Tracer<'a>> {
     type Error = Error;
     type Variant = Tracer<'a>;
 

@@ -2,7 +2,7 @@
 
 /// The types of problems. `docs/errors.md` tells clients what to do about each.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in crate::http) enum Kind {
+pub(in crate::http) enum ProblemType {
     /// The request cannot be understood.
     BadRequest,
     /// The token is missing or wrong.
@@ -33,7 +33,7 @@ pub(in crate::http) enum Kind {
     OutcomeUnknown,
 }
 
-impl Kind {
+impl ProblemType {
     /// Its name below `urn:mesh:problem:`.
     pub(super) const fn slug(self) -> &'static str {
         match self {

@@ -19,7 +19,7 @@ use crate::postgres::errors::{is_cancelled, is_conflict, is_outage, is_serializa
 
 mod kind;
 
-pub(super) use kind::Kind;
+pub(super) use kind::ProblemType;
 
 /// Media type of a problem.
 pub(super) const MEDIA_TYPE: &str = "application/problem+json";
@@ -45,7 +45,7 @@ const RETRY_AFTER: Duration = Duration::from_secs(1);
 #[derive(Debug, Clone)]
 pub struct Problem {
     status: StatusCode,
-    kind: Kind,
+    kind: ProblemType,
     detail: String,
     instance: Option<String>,
     errors: Vec<FieldError>,
@@ -85,7 +85,7 @@ impl FieldError {
 }
 
 impl Problem {
-    pub(super) fn new(status: StatusCode, kind: Kind, detail: impl Into<String>) -> Self {
+    pub(super) fn new(status: StatusCode, kind: ProblemType, detail: impl Into<String>) -> Self {
         Self {
             status,
             kind,
@@ -100,12 +100,12 @@ impl Problem {
 
     /// 404: the resource does not exist.
     pub fn not_found(detail: impl Into<String>) -> Self {
-        Self::new(StatusCode::NOT_FOUND, Kind::NotFound, detail)
+        Self::new(StatusCode::NOT_FOUND, ProblemType::NotFound, detail)
     }
 
     /// 409: the resource's state does not allow the request.
     pub fn conflict(detail: impl Into<String>) -> Self {
-        Self::new(StatusCode::CONFLICT, Kind::Conflict, detail)
+        Self::new(StatusCode::CONFLICT, ProblemType::Conflict, detail)
     }
 
     /// 422: the request is well-formed, but some fields are invalid.
@@ -115,23 +115,26 @@ impl Problem {
             [only] => format!("{}: {}", only.field, only.detail),
             several => format!("{} fields of the request are invalid", several.len()),
         };
-        Self { errors, ..Self::new(StatusCode::UNPROCESSABLE_ENTITY, Kind::Invalid, detail) }
+        Self { errors, ..Self::new(StatusCode::UNPROCESSABLE_ENTITY, ProblemType::Invalid, detail) }
     }
 
     /// 400: the request is malformed.
     pub fn bad_request(detail: impl Into<String>) -> Self {
-        Self::new(StatusCode::BAD_REQUEST, Kind::BadRequest, detail)
+        Self::new(StatusCode::BAD_REQUEST, ProblemType::BadRequest, detail)
     }
 
     /// 503 with `Retry-After`: the service is temporarily unavailable.
     pub fn unavailable(detail: impl Into<String>) -> Self {
-        Self::new(StatusCode::SERVICE_UNAVAILABLE, Kind::Unavailable, detail).retry_after(RETRY_AFTER)
+        Self::new(StatusCode::SERVICE_UNAVAILABLE, ProblemType::Unavailable, detail).retry_after(RETRY_AFTER)
     }
 
     /// 500: an internal error. The cause is logged.
     pub fn internal(cause: impl Into<anyhow::Error>) -> Self {
-        let problem =
-            Self::new(StatusCode::INTERNAL_SERVER_ERROR, Kind::Internal, "the request failed inside the service");
+        let problem = Self::new(
+            StatusCode::INTERNAL_SERVER_ERROR,
+            ProblemType::Internal,
+            "the request failed inside the service",
+        );
         problem.caused_by(cause)
     }
 
@@ -169,7 +172,7 @@ impl Problem {
     pub(super) fn outcome_unknown() -> Self {
         let detail = "the connection to the database was lost during the commit, so the request may have been done; with an \
                       Idempotency-Key it can be repeated safely";
-        Self::new(StatusCode::SERVICE_UNAVAILABLE, Kind::OutcomeUnknown, detail).retry_after(RETRY_AFTER)
+        Self::new(StatusCode::SERVICE_UNAVAILABLE, ProblemType::OutcomeUnknown, detail).retry_after(RETRY_AFTER)
     }
 
     /// This failure, of a request whose COMMIT got no response. A refusal stays, because the request's key has decided then.
@@ -240,7 +243,7 @@ impl IntoResponse for Problem {
         if let Some(delay) = self.retry_after {
             response.headers_mut().insert(header::RETRY_AFTER, HeaderValue::from(delay.as_secs()));
         }
-        if self.kind == Kind::Unauthorized {
+        if self.kind == ProblemType::Unauthorized {
             response.headers_mut().insert(header::WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
         }
         // The outermost layer names the instance and logs the cause.
@@ -288,7 +291,7 @@ impl From<PublishError> for Problem {
         match error {
             PublishError::TooLarge { .. } => {
                 let detail = "the request is too large to be published as an event";
-                Self::new(StatusCode::PAYLOAD_TOO_LARGE, Kind::TooLarge, detail).caused_by(error)
+                Self::new(StatusCode::PAYLOAD_TOO_LARGE, ProblemType::TooLarge, detail).caused_by(error)
             }
             PublishError::Context(error) => error.into(),
             PublishError::Held { .. } => {

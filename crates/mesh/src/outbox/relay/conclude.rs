@@ -6,7 +6,7 @@ use tokio::time::Instant;
 
 use super::blocked::ATTEMPTS_MAX;
 use super::keeper::HeldLeases;
-use super::outcome::Outcome;
+use super::outcome::Publication;
 use super::publish::Round;
 use super::row::Row;
 use super::settle::{self, Acknowledged, Stayed, StreamIdentity};
@@ -46,7 +46,7 @@ impl Relay {
         self.reader.remember(rows, &round.outcomes);
         for (row, outcome) in rows.iter().zip(round.outcomes) {
             match outcome {
-                Outcome::Stored(sequence) => {
+                Publication::Stored(sequence) => {
                     self.reader.blocked.stored(&row.key);
                     // An event that is republished days later would distort the publish latency.
                     if row.lost_sequence.is_none() {
@@ -55,10 +55,10 @@ impl Relay {
                     stored.push(acknowledged(row, sequence));
                     continue;
                 }
-                Outcome::Unknown(why) => unknown.push((row, why)),
-                Outcome::Refused(why) => refused.push((row, why)),
-                Outcome::Remembered => remembered.push(row),
-                Outcome::HeldBack => {}
+                Publication::Unknown(why) => unknown.push((row, why)),
+                Publication::Refused(why) => refused.push((row, why)),
+                Publication::Remembered => remembered.push(row),
+                Publication::HeldBack => {}
             }
             given_back.push(row.seq);
         }

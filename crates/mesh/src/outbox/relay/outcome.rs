@@ -8,7 +8,7 @@ use crate::nats::{passes, server_error};
 
 /// The outcome of publishing a row.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Outcome {
+pub(super) enum Publication {
     /// Stored, at this sequence. The only outcome that lets the row leave the outbox.
     Stored(i64),
     /// The row may or may not be stored, and is resent under the same id. This does not count as an attempt.
@@ -23,45 +23,45 @@ pub(super) enum Outcome {
 }
 
 /// The outcome for a stream sequence that the server assigned.
-pub(super) fn at(sequence: u64) -> Outcome {
+pub(super) fn at(sequence: u64) -> Publication {
     match i64::try_from(sequence) {
-        Ok(sequence) if sequence > 0 => Outcome::Stored(sequence),
-        _ => Outcome::Unknown(format!("stored at {sequence}, which is not a valid stream sequence")),
+        Ok(sequence) if sequence > 0 => Publication::Stored(sequence),
+        _ => Publication::Unknown(format!("stored at {sequence}, which is not a valid stream sequence")),
     }
 }
 
 /// Classifies an acknowledgement. A duplicate is a success with the first copy's sequence, unless that sequence is `lost`,
 /// where the stream is known to no longer hold the event.
-pub(super) fn from_ack(ack: &PublishAck, lost: Option<i64>) -> Outcome {
+pub(super) fn from_ack(ack: &PublishAck, lost: Option<i64>) -> Publication {
     match i64::try_from(ack.sequence) {
-        Ok(sequence) if ack.duplicate && lost == Some(sequence) => Outcome::Remembered,
-        Ok(sequence) if sequence > 0 => Outcome::Stored(sequence),
-        _ => Outcome::Unknown(format!("acknowledged by `{}` without a sequence", ack.stream)),
+        Ok(sequence) if ack.duplicate && lost == Some(sequence) => Publication::Remembered,
+        Ok(sequence) if sequence > 0 => Publication::Stored(sequence),
+        _ => Publication::Unknown(format!("acknowledged by `{}` without a sequence", ack.stream)),
     }
 }
 
 /// Classifies the error of a single publish. A missing permission looks like a timeout here; only the client's events reveal it.
-pub(super) fn from_error(error: &PublishError) -> Outcome {
+pub(super) fn from_error(error: &PublishError) -> Publication {
     match error.kind() {
         // No leader, a restart, a lost connection and a full window are all transient.
         PublishErrorKind::StreamNotFound
         | PublishErrorKind::TimedOut
         | PublishErrorKind::BrokenPipe
-        | PublishErrorKind::MaxAckPending => Outcome::Unknown(error.to_string()),
-        PublishErrorKind::MaxPayloadExceeded => Outcome::Refused(error.to_string()),
+        | PublishErrorKind::MaxAckPending => Publication::Unknown(error.to_string()),
+        PublishErrorKind::MaxPayloadExceeded => Publication::Refused(error.to_string()),
         PublishErrorKind::WrongLastMessageId | PublishErrorKind::WrongLastSequence | PublishErrorKind::Other => {
             match server_error(error) {
                 Some(server) => from_server_error(server),
-                None => Outcome::Unknown(error.to_string()),
+                None => Publication::Unknown(error.to_string()),
             }
         }
     }
 }
 
 /// Classifies an error that the stream returned.
-pub(super) fn from_server_error(error: &jetstream::Error) -> Outcome {
+pub(super) fn from_server_error(error: &jetstream::Error) -> Publication {
     let text = error.to_string();
-    if passes(error) { Outcome::Unknown(text) } else { Outcome::Refused(text) }
+    if passes(error) { Publication::Unknown(text) } else { Publication::Refused(text) }
 }
 
 #[cfg(test)]
@@ -81,23 +81,23 @@ mod tests {
             let json = serde_json::json!({ "stream": "EVT", "seq": sequence, "duplicate": duplicate });
             from_ack(&serde_json::from_value(json).expect("an ack as the server writes it"), Some(9))
         };
-        assert_eq!(ack(7, false), Outcome::Stored(7));
-        assert_eq!(ack(7, true), Outcome::Stored(7));
-        assert!(matches!(ack(0, true), Outcome::Unknown(_)));
-        assert_eq!(ack(9, true), Outcome::Remembered, "a duplicate of a lost message is not stored");
-        assert_eq!(ack(9, false), Outcome::Stored(9), "stored again, by chance at the same sequence");
+        assert_eq!(ack(7, false), Publication::Stored(7));
+        assert_eq!(ack(7, true), Publication::Stored(7));
+        assert!(matches!(ack(0, true), Publication::Unknown(_)));
+        assert_eq!(ack(9, true), Publication::Remembered, "a duplicate of a lost message is not stored");
+        assert_eq!(ack(9, false), Publication::Stored(9), "stored again, by chance at the same sequence");
     }
 
     #[test]
     fn transient_errors_do_not_count_against_the_row() {
         for kind in [PublishErrorKind::StreamNotFound, PublishErrorKind::TimedOut, PublishErrorKind::BrokenPipe] {
-            assert!(matches!(from_error(&PublishError::new(kind)), Outcome::Unknown(_)), "{kind:?}");
+            assert!(matches!(from_error(&PublishError::new(kind)), Publication::Unknown(_)), "{kind:?}");
         }
         let full = answered(503, 10077);
         assert_eq!(full.error_code(), ErrorCode(10077));
-        assert!(matches!(from_server_error(&full), Outcome::Unknown(_)), "a full stream is backpressure");
+        assert!(matches!(from_server_error(&full), Publication::Unknown(_)), "a full stream is backpressure");
         for code in [10002, 10059, 10060, 10109, 10158] {
-            assert!(matches!(from_server_error(&answered(400, code)), Outcome::Unknown(_)), "{code}");
+            assert!(matches!(from_server_error(&answered(400, code)), Publication::Unknown(_)), "{code}");
         }
     }
 
@@ -105,6 +105,6 @@ mod tests {
     fn a_refusal_of_this_message_counts_against_the_row() {
         let too_large = answered(400, 10054);
         let error = PublishError::with_source(PublishErrorKind::Other, too_large);
-        assert!(matches!(from_error(&error), Outcome::Refused(_)));
+        assert!(matches!(from_error(&error), Publication::Refused(_)));
     }
 }

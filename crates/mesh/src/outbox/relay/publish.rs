@@ -12,7 +12,7 @@ use futures_util::{FutureExt, StreamExt};
 use tokio::time::Instant;
 
 use super::ahead::Prepared;
-use super::outcome::{self, Outcome};
+use super::outcome::{self, Publication};
 use super::row::Row;
 use crate::base::context::ServiceContext;
 use crate::base::failpoints;
@@ -39,7 +39,7 @@ const LOST_ACKS_MAX: u64 = 10_000;
 #[derive(Debug)]
 pub(super) struct Round {
     pub(super) method: Method,
-    pub(super) outcomes: Vec<Outcome>,
+    pub(super) outcomes: Vec<Publication>,
 }
 
 impl Publisher {
@@ -74,7 +74,7 @@ impl Publisher {
                 Method::Pipelined => self.pipelined(rows).await,
             },
         };
-        if round.outcomes.iter().all(|outcome| matches!(outcome, Outcome::Stored(_))) {
+        if round.outcomes.iter().all(|outcome| matches!(outcome, Publication::Stored(_))) {
             self.methods.measured(round.method, rows.len(), begun.elapsed());
         }
         round
@@ -100,7 +100,7 @@ impl Publisher {
                 // is at fault, only single publishes reveal which.
                 self.batch_in_doubt = true;
                 tracing::warn!(why, rows = rows.len(), "the outcome of an atomic batch is unknown");
-                let outcomes = vec![Outcome::Unknown(why); rows.len()];
+                let outcomes = vec![Publication::Unknown(why); rows.len()];
                 Round { method: Method::Batch, outcomes }
             }
             BatchEnd::Refused(why) => {
@@ -113,13 +113,13 @@ impl Publisher {
     /// Waves of single messages: in each, the first unpublished row of every key. After a failure, the later rows of that
     /// key are held back, so that no retry is ever stored behind a later row.
     async fn pipelined(&mut self, rows: &[Row]) -> Round {
-        let mut outcomes = vec![Outcome::HeldBack; rows.len()];
+        let mut outcomes = vec![Publication::HeldBack; rows.len()];
         let mut failed: HashSet<&str> = HashSet::new();
         for wave in waves(rows) {
             let wave: Vec<usize> =
                 wave.into_iter().filter(|&index| !failed.contains(rows[index].key.as_str())).collect();
             for (index, outcome) in self.wave(rows, &wave).await {
-                if !matches!(outcome, Outcome::Stored(_)) {
+                if !matches!(outcome, Publication::Stored(_)) {
                     failed.insert(&rows[index].key);
                 }
                 outcomes[index] = outcome;
@@ -128,7 +128,7 @@ impl Publisher {
         Round { method: Method::Pipelined, outcomes }
     }
 
-    async fn wave(&mut self, rows: &[Row], wave: &[usize]) -> Vec<(usize, Outcome)> {
+    async fn wave(&mut self, rows: &[Row], wave: &[usize]) -> Vec<(usize, Publication)> {
         let jetstream = self.broker.connection().jetstream;
         let since = Since::now(self.broker.events());
         let mut settled = Vec::with_capacity(wave.len());
@@ -136,7 +136,7 @@ impl Publisher {
         let sent = FuturesUnordered::new();
         for &index in wave {
             match rows[index].wire_headers() {
-                Err(error) => settled.push((index, Outcome::Refused(error.to_string()))),
+                Err(error) => settled.push((index, Publication::Refused(error.to_string()))),
                 Ok(headers) => {
                     let message = PublishMessage::build().payload(rows[index].payload.clone()).headers(headers);
                     match jetstream.send_publish(rows[index].subject.clone(), message).await {
@@ -152,7 +152,7 @@ impl Publisher {
         }
         failpoints::hit("relay.after_publish_before_ack");
         self.acknowledgements(rows, sent, open, since, &mut settled).await;
-        if settled.iter().any(|(_, outcome)| matches!(outcome, Outcome::Stored(_))) {
+        if settled.iter().any(|(_, outcome)| matches!(outcome, Publication::Stored(_))) {
             self.batch_in_doubt = false;
         }
         settled
@@ -165,7 +165,7 @@ impl Publisher {
         mut sent: FuturesUnordered<impl Future<Output = (usize, Result<PublishAck, PublishError>)>>,
         mut open: HashSet<usize>,
         since: Since,
-        settled: &mut Vec<(usize, Outcome)>,
+        settled: &mut Vec<(usize, Publication)>,
     ) {
         let events = Arc::clone(self.broker.events());
         let disconnected = events.disconnected_since(since.disconnects);
@@ -182,7 +182,7 @@ impl Publisher {
                     open.retain(|&index| match events.refusal(since.refusals, &rows[index].subject) {
                         Some(words) => {
                             self.lost_acks += 1;
-                            settled.push((index, Outcome::Refused(words)));
+                            settled.push((index, Publication::Refused(words)));
                             false
                         }
                         None => true,
@@ -191,14 +191,14 @@ impl Publisher {
                 // No acknowledgement arrives after a lost connection either.
                 () = &mut disconnected => {
                     self.lost_acks += open.len() as u64;
-                    let lost = || Outcome::Unknown("the connection was lost before the acknowledgement".to_owned());
+                    let lost = || Publication::Unknown("the connection was lost before the acknowledgement".to_owned());
                     settled.extend(open.drain().map(|index| (index, lost())));
                 }
             }
         }
     }
 
-    fn judge(&mut self, row: &Row, ack: Result<PublishAck, PublishError>) -> Outcome {
+    fn judge(&mut self, row: &Row, ack: Result<PublishAck, PublishError>) -> Publication {
         match ack {
             Ok(ack) => outcome::from_ack(&ack, row.lost_sequence),
             Err(error) => {

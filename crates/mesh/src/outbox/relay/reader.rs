@@ -11,7 +11,7 @@ use super::blocked::BlockedKeys;
 use super::claim::{self, Range};
 use super::floor::{self, Drawn, Evidence};
 use super::leases::Lease;
-use super::outcome::Outcome;
+use super::outcome::Publication;
 use super::recent::RecentKeys;
 use super::row::Row;
 use super::session::Session;
@@ -122,12 +122,12 @@ impl Reader {
     }
 
     /// Notes which versions of their keys a round has published. A backlog is read from the outbox anyway.
-    pub(super) fn remember(&mut self, rows: &[Row], outcomes: &[Outcome]) {
+    pub(super) fn remember(&mut self, rows: &[Row], outcomes: &[Publication]) {
         if rows.len() >= BATCH_MAX / 2 {
             return self.forget_recent();
         }
         let now = Instant::now();
-        for (row, _) in rows.iter().zip(outcomes).filter(|(_, outcome)| matches!(outcome, Outcome::Stored(_))) {
+        for (row, _) in rows.iter().zip(outcomes).filter(|(_, outcome)| matches!(outcome, Publication::Stored(_))) {
             self.recent.published(&row.key, row.key_version, now);
         }
     }

@@ -60,11 +60,11 @@ pub(super) struct Settler {
 }
 
 /// The sequences being moved, and the task that moves them, which returns its connection.
-type Moving = (Vec<i64>, JoinHandle<(Ended, Session)>);
+type Moving = (Vec<i64>, JoinHandle<(MoveEnd, Session)>);
 
 /// How a move ended. The default stands for an abandoned move, whose result is unknown.
 #[derive(Debug, Default)]
-struct Ended {
+struct MoveEnd {
     complete: bool,
     stayed: Vec<Stayed>,
 }
@@ -153,14 +153,14 @@ impl Settler {
         let mut finished = Vec::new();
         while self.running.len() > most || self.running.front().is_some_and(|(_, task)| task.is_finished()) {
             let Some((sequences, task)) = self.running.pop_front() else { break };
-            let Ended { complete, stayed } = match task.await {
+            let MoveEnd { complete, stayed } = match task.await {
                 Ok((ended, session)) => {
                     self.sessions.push(session);
                     ended
                 }
                 Err(error) => {
                     tracing::error!(%error, "a task that moves acknowledged rows ended");
-                    Ended::default()
+                    MoveEnd::default()
                 }
             };
             finished.push(Moved { sequences, complete, stayed });
@@ -194,7 +194,7 @@ async fn move_rows(
     stop: &CancellationToken,
     identity: StreamIdentity,
     rows: &[Acknowledged],
-) -> Ended {
+) -> MoveEnd {
     let mut failures = 0;
     loop {
         failpoints::hit("relay.after_ack_before_mark");
@@ -210,7 +210,7 @@ async fn move_rows(
         }
         tokio::select! {
             () = tokio::time::sleep(jittered(BACKOFF.delay(failures), &*context.clock)) => {}
-            () = stop.cancelled() => return Ended::default(),
+            () = stop.cancelled() => return MoveEnd::default(),
         }
     }
 }
@@ -220,7 +220,7 @@ async fn move_once(
     owner: Uuid,
     identity: StreamIdentity,
     rows: &[Acknowledged],
-) -> sqlx::Result<Ended> {
+) -> sqlx::Result<MoveEnd> {
     let mut connection = session.take().await?;
     let moved = match settle::move_sent(&mut *connection, owner, identity, rows).await {
         Err(error) if is_refusal(&error) => {
@@ -232,7 +232,7 @@ async fn move_once(
     let left = (rows.len() as u64).saturating_sub(moved);
     let stayed = if left == 0 { Vec::new() } else { settle::stayed(&mut *connection, owner, identity, rows).await? };
     session.keep(connection);
-    Ok(Ended { complete: stayed.len() as u64 == left, stayed })
+    Ok(MoveEnd { complete: stayed.len() as u64 == left, stayed })
 }
 
 /// Moves rows individually, so that one refused row does not block the others and the relay. Returns how many moved.

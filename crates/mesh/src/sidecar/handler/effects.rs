@@ -26,7 +26,7 @@ pub(crate) struct Answered {
 #[derive(Serialize, Deserialize)]
 pub(crate) struct SentEffect {
     #[serde(rename = "do")]
-    kind: Kind,
+    kind: EffectKind,
     key: String,
     #[serde(rename = "type", skip_serializing_if = "Option::is_none")]
     event_type: Option<String>,
@@ -54,7 +54,7 @@ pub(crate) struct SentEffect {
 
 #[derive(Clone, Copy, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-enum Kind {
+enum EffectKind {
     Publish,
     Schedule,
     Cancel,
@@ -92,14 +92,14 @@ impl Allowed<'_> {
 
     fn effect(self, sent: &SentEffect) -> anyhow::Result<Effect> {
         ensure!(is_plain(&sent.key), "the key must be 1 to 128 visible ASCII characters without % and \"");
-        ensure!(!sent.starts_flow || matches!(sent.kind, Kind::Publish), "only `publish` can have `starts_flow`");
+        ensure!(!sent.starts_flow || matches!(sent.kind, EffectKind::Publish), "only `publish` can have `starts_flow`");
         Ok(match (sent.kind, &sent.event, sent.delay_ms, sent.due_at) {
-            (Kind::Publish, _, None, None) => Effect::Publish(self.event(sent)?),
-            (Kind::Schedule, _, None, Some(time)) => Effect::Schedule(self.event(sent)?, time.into()),
-            (Kind::Schedule, _, Some(millis), None) if millis >= 0.0 => {
+            (EffectKind::Publish, _, None, None) => Effect::Publish(self.event(sent)?),
+            (EffectKind::Schedule, _, None, Some(time)) => Effect::Schedule(self.event(sent)?, time.into()),
+            (EffectKind::Schedule, _, Some(millis), None) if millis >= 0.0 => {
                 Effect::Schedule(self.event(sent)?, Duration::try_from_secs_f64(millis / 1e3)?.into())
             }
-            (Kind::Cancel, Some(event), ..) if is_plain(event) => {
+            (EffectKind::Cancel, Some(event), ..) if is_plain(event) => {
                 Effect::Cancel { event: event.clone(), key: sent.key.clone() }
             }
             _ => bail!(

@@ -3,18 +3,18 @@
 //! The work stands and its events are missing, so a person has to see that before the key goes on. Unlike any other dead letter,
 //! this one keeps its claim. A redrive therefore finds a duplicate, and does not repeat the work.
 
-use crate::delivery::{DeadReason, Ended, Execution, Outage, Outcome, reporting};
+use crate::delivery::{DeadReason, Execution, ExecutionEnd, Outage, Setback, reporting};
 use crate::handler::tx::BEGIN;
 use crate::store::postgres::SqlInbox;
 use crate::store::postgres::dead_letter::{self, Letter};
 
 /// Adds a dead letter beside the claim.
-pub(super) async fn keep(inbox: &SqlInbox, execution: &Execution<Letter>, why: &str) -> Result<Ended, Outage> {
+pub(super) async fn keep(inbox: &SqlInbox, execution: &Execution<Letter>, why: &str) -> Result<ExecutionEnd, Outage> {
     let Execution { name, ref incoming, attempt, letter: redriven } = *execution;
     let detail = format!(
         "{why}; its work is committed and is never repeated, so publish these events yourself, and then redrive"
     );
-    let outcome = Outcome::Dead(DeadReason::EventsInReply, detail);
+    let outcome = Setback::Dead(DeadReason::EventsInReply, detail);
     let event_type = incoming.event_type_text();
     let letter = outcome.letter(name, incoming, &event_type, attempt, inbox.context.build);
     let unclaim = sqlx::query!("delete from mesh.inbox where event_id = $1 and subscriber = $2", incoming.id(), name);
@@ -37,5 +37,5 @@ pub(super) async fn keep(inbox: &SqlInbox, execution: &Execution<Letter>, why: &
     };
     // The log comes first: after an outage here, the delivery is a duplicate and nothing else would tell.
     reporting::kept(&inbox.context, &letter, incoming);
-    inbox.ask(kept).await.map(|()| Ended::Settled(outcome.verdict()))
+    inbox.ask(kept).await.map(|()| ExecutionEnd::Settled(outcome.verdict()))
 }

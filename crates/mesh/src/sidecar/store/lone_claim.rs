@@ -3,13 +3,13 @@
 //! Whatever the program does after that is not tied to the claim, so only its answer can settle the delivery. Without one, a retry
 //! could repeat a part of the work and an acknowledgement could lose the rest, and a person has to decide.
 
-use crate::delivery::{DeadReason, Ended, Execution, Outage, Outcome, Verdict, reporting};
+use crate::delivery::{DeadReason, Execution, ExecutionEnd, Outage, Setback, Verdict, reporting};
 use crate::handler::tx::BEGIN;
 use crate::store::postgres::dead_letter::{self, Letter};
 use crate::store::postgres::{SqlInbox, attempts};
 
 /// Records that the program has answered with success.
-pub(super) async fn confirm(inbox: &SqlInbox, execution: &Execution<Letter>) -> Result<Ended, Outage> {
+pub(super) async fn confirm(inbox: &SqlInbox, execution: &Execution<Letter>) -> Result<ExecutionEnd, Outage> {
     let Execution { name, ref incoming, .. } = *execution;
     let update = sqlx::query!(
         "update mesh.inbox set is_claimed_alone = false where event_id = $1 and subscriber = $2",
@@ -24,17 +24,17 @@ pub(super) async fn confirm(inbox: &SqlInbox, execution: &Execution<Letter>) -> 
         }
         Ok(())
     };
-    inbox.ask(confirmed).await.map(|()| Ended::Settled(Verdict::Handled))
+    inbox.ask(confirmed).await.map(|()| ExecutionEnd::Settled(Verdict::Handled))
 }
 
 /// Replaces the claim with a dead letter, in one commit.
-pub(super) async fn keep(inbox: &SqlInbox, execution: &Execution<Letter>, why: &str) -> Result<Ended, Outage> {
+pub(super) async fn keep(inbox: &SqlInbox, execution: &Execution<Letter>, why: &str) -> Result<ExecutionEnd, Outage> {
     let Execution { name, ref incoming, attempt, letter: redriven } = *execution;
     let detail = format!(
         "the program committed its claim without its work, and did not succeed ({why}); check what it has written, then redrive \
          or discard; call `mesh.claim` in the transaction that does the work, not in autocommit"
     );
-    let outcome = Outcome::Dead(DeadReason::ClaimedAlone, detail);
+    let outcome = Setback::Dead(DeadReason::ClaimedAlone, detail);
     let event_type = incoming.event_type_text();
     let letter = outcome.letter(name, incoming, &event_type, attempt, inbox.context.build);
     let unclaim = sqlx::query!(
@@ -52,8 +52,8 @@ pub(super) async fn keep(inbox: &SqlInbox, execution: &Execution<Letter>, why: &
         tx.commit().await.map(|()| is_kept)
     };
     if !inbox.ask(replaced).await? {
-        return Ok(Ended::Settled(Verdict::Duplicate));
+        return Ok(ExecutionEnd::Settled(Verdict::Duplicate));
     }
     reporting::kept(&inbox.context, &letter, incoming);
-    Ok(Ended::Settled(outcome.verdict()))
+    Ok(ExecutionEnd::Settled(outcome.verdict()))
 }

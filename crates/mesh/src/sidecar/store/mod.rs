@@ -19,7 +19,7 @@ use capture::StoredEvent;
 
 use crate::base::{failpoints, metrics};
 use crate::delivery::registry::{RemoteClaim, Sending};
-use crate::delivery::{Ended, Execution, Inbox, Outage, Verdict};
+use crate::delivery::{Execution, ExecutionEnd, Inbox, Outage, Verdict};
 use crate::handler::failure::{Failure, Postponed};
 use crate::sidecar::delivery::EventsInReply;
 use crate::sidecar::handler::ClosedConnection;
@@ -36,9 +36,9 @@ impl SqlInbox {
         execution: Execution<Letter>,
         remote: &dyn RemoteClaim,
         events: &[StoredEvent],
-    ) -> Ended {
+    ) -> ExecutionEnd {
         let ended = run(self, execution, remote, Some(&Purpose::redo(events))).await;
-        ended.unwrap_or_else(|Outage(why)| Ended::Outage(why))
+        ended.unwrap_or_else(|Outage(why)| ExecutionEnd::Outage(why))
     }
 }
 
@@ -47,7 +47,7 @@ pub(crate) async fn run(
     execution: Execution<Letter>,
     remote: &dyn RemoteClaim,
     redo: Option<&Purpose>,
-) -> Result<Ended, Outage> {
+) -> Result<ExecutionEnd, Outage> {
     let Execution { name, ref incoming, attempt, letter } = execution;
     let may_be_held = || inbox.context.history.held().keys.contains(incoming.key());
     let is_from_broker = letter.is_none() && redo.is_none();
@@ -67,7 +67,7 @@ pub(crate) async fn run(
         && shortcut::has_been_open(inbox, name)
         && let Some(pause) = inbox.pause(name).await?
     {
-        return Ok(Ended::Failed(Postponed { delay: Duration::ZERO, why: pause.to_string() }.into()));
+        return Ok(ExecutionEnd::Failed(Postponed { delay: Duration::ZERO, why: pause.to_string() }.into()));
     }
     let before = look_up(inbox, &execution).await?;
     if before.state == State::ClaimedAlone {
@@ -105,10 +105,10 @@ async fn conclude(
     server: &str,
     posted: Posted,
     after: Answer,
-) -> Result<Ended, Outage> {
+) -> Result<ExecutionEnd, Outage> {
     let Execution { name, ref incoming, attempt, letter } = *execution;
     Ok(match (after.state, posted) {
-        (State::Conflicting, _) => Ended::Settled(Verdict::Duplicate),
+        (State::Conflicting, _) => ExecutionEnd::Settled(Verdict::Duplicate),
         (State::Settled | State::ClaimedAlone, Err(failure)) if failure.error().is::<EventsInReply>() => {
             events_in_reply::keep(inbox, execution, &failure.to_string()).await?
         }
@@ -127,13 +127,13 @@ async fn conclude(
                     .ask(async { attempts::forget(&mut *inbox.pool.acquire().await?, incoming.id(), name).await })
                     .await?;
             }
-            Ended::Settled(Verdict::Handled)
+            ExecutionEnd::Settled(Verdict::Handled)
         }
-        _ if after.server != server => Ended::Outage("the database has restarted".to_owned()),
-        (State::Rebuilding, _) => Ended::Elsewhere,
-        (State::Blocked, _) if letter.is_none() => Ended::Elsewhere,
-        (_, Err(failure)) => Ended::Failed(failure),
-        (_, Ok(_)) => Ended::Failed(Failure::Retry(anyhow!(
+        _ if after.server != server => ExecutionEnd::Outage("the database has restarted".to_owned()),
+        (State::Rebuilding, _) => ExecutionEnd::Elsewhere,
+        (State::Blocked, _) if letter.is_none() => ExecutionEnd::Elsewhere,
+        (_, Err(failure)) => ExecutionEnd::Failed(failure),
+        (_, Ok(_)) => ExecutionEnd::Failed(Failure::Retry(anyhow!(
             "the program reported success without a committed `mesh.claim`: commit before replying, or set `mode = \"reply\"`"
         ))),
     })

@@ -17,7 +17,7 @@ use crate::base::failpoints;
 use crate::delivery::content::Content;
 use crate::delivery::dead_letter::DeadLetter;
 use crate::delivery::{
-    Attempts, Begun, Ended, Execution, Inbox, Incoming, Next, Outage, Prepared, ReadPosition, Verdict,
+    Attempts, Begun, Execution, ExecutionEnd, Inbox, Incoming, Next, Outage, Prepared, ReadPosition, Verdict,
 };
 use crate::handler::kv::Kv;
 use crate::handler::rate::Rate;
@@ -136,7 +136,7 @@ impl KvInbox {
     }
 
     /// Claims the delivery, and returns the claim.
-    async fn claim(&self, execution: &Execution<()>) -> Result<Result<Found<Entry>, Ended>, KvError> {
+    async fn claim(&self, execution: &Execution<()>) -> Result<Result<Found<Entry>, ExecutionEnd>, KvError> {
         let event_id = execution.incoming.id();
         let subscriber = execution.name;
         let key = entry_key(event_id, subscriber);
@@ -150,14 +150,14 @@ impl KvInbox {
             let claim =
                 entry::claim(found.as_ref().map(|found| &found.value), execution.attempt, self.context.instance);
             match (claim, waits_behind) {
-                (Claim::Duplicate, _) => return Ok(Err(Ended::Settled(Verdict::Duplicate))),
+                (Claim::Duplicate, _) => return Ok(Err(ExecutionEnd::Settled(Verdict::Duplicate))),
                 // A process died between writing the dead letter and marking the inbox entry.
                 (_, Some(event)) if event == event_id => {
                     self.mark_dead_lettered(&key, execution.attempt).await?;
-                    return Ok(Err(Ended::Settled(Verdict::Duplicate)));
+                    return Ok(Err(ExecutionEnd::Settled(Verdict::Duplicate)));
                 }
-                (_, Some(event)) => return Ok(Err(Ended::Behind(event))),
-                (Claim::Recount, None) => return Ok(Err(Ended::Elsewhere)),
+                (_, Some(event)) => return Ok(Err(ExecutionEnd::Behind(event))),
+                (Claim::Recount, None) => return Ok(Err(ExecutionEnd::Elsewhere)),
                 (Claim::Write(entry), None) => {
                     match self.write_claim(&key, entry, found.map_or(0, |found| found.revision)).await? {
                         Some(claim) => return Ok(Ok(claim)),
@@ -166,7 +166,7 @@ impl KvInbox {
                 }
             }
         }
-        Ok(Err(Ended::Elsewhere))
+        Ok(Err(ExecutionEnd::Elsewhere))
     }
 
     fn failure(&self, attempt: u32, error: &str) -> FailedAttempt {
@@ -284,7 +284,7 @@ impl Inbox for KvInbox {
         Ok(is_marked)
     }
 
-    async fn run(self, execution: Execution<()>, handler: Box<dyn Prepared<Kv>>) -> Ended {
+    async fn run(self, execution: Execution<()>, handler: Box<dyn Prepared<Kv>>) -> ExecutionEnd {
         let key = (execution.incoming.id(), execution.name);
         let unrecorded = self.local().unrecorded.get(&key).cloned();
         if let Some(done) = unrecorded {
@@ -297,7 +297,7 @@ impl Inbox for KvInbox {
         let claim = match claimed {
             Ok(Ok(claim)) => claim,
             Ok(Err(ended)) => return ended,
-            Err(error) => return Ended::Outage(error.to_string()),
+            Err(error) => return ExecutionEnd::Outage(error.to_string()),
         };
         failpoints::hit("consume.after_inbox_insert");
         let mut kv = Kv::new(Arc::clone(&self.broker), Arc::clone(&self.context));
@@ -306,7 +306,7 @@ impl Inbox for KvInbox {
                 failpoints::hit("consume.before_commit");
                 self.settle(&execution, Done { handled, writes: kv.writes, claim }).await
             }
-            Err(failure) => Ended::Failed(failure),
+            Err(failure) => ExecutionEnd::Failed(failure),
         }
     }
 
@@ -486,15 +486,15 @@ impl KvInbox {
     pub(super) async fn claimed_before(
         &self,
         execution: &Execution<()>,
-    ) -> Result<Result<Found<Entry>, Ended>, KvError> {
+    ) -> Result<Result<Found<Entry>, ExecutionEnd>, KvError> {
         let key = entry_key(execution.incoming.id(), execution.name);
         let is_ours = |entry: &Entry| entry.is_redrive(execution.attempt) && entry.instance == self.context.instance;
         Ok(match self.entries.get::<Entry>(&key).await? {
             Some(Found { value, revision }) if is_ours(&value) => {
-                self.write_claim(&key, value, revision).await?.ok_or(Ended::Elsewhere)
+                self.write_claim(&key, value, revision).await?.ok_or(ExecutionEnd::Elsewhere)
             }
-            Some(found) if found.value.state == State::Settled => Err(Ended::Settled(Verdict::Duplicate)),
-            _ => Err(Ended::Elsewhere),
+            Some(found) if found.value.state == State::Settled => Err(ExecutionEnd::Settled(Verdict::Duplicate)),
+            _ => Err(ExecutionEnd::Elsewhere),
         })
     }
 }
@@ -519,26 +519,26 @@ enum Recorded {
 
 impl KvInbox {
     /// Records the handler's result. The effect has happened, regardless of what was written to the entry meanwhile.
-    pub(super) async fn settle(&self, execution: &Execution<()>, done: Done) -> Ended {
+    pub(super) async fn settle(&self, execution: &Execution<()>, done: Done) -> ExecutionEnd {
         let key = (execution.incoming.id(), execution.name);
         let handled = done.handled;
         match self.record(execution, &done).await {
             Ok(recorded) => {
                 self.local().unrecorded.remove(&key);
                 match recorded {
-                    Recorded::Settled => Ended::Settled(handled.into()),
+                    Recorded::Settled => ExecutionEnd::Settled(handled.into()),
                     Recorded::DeadLettered => {
                         tracing::warn!(subscriber = key.1, event = %key.0, "handled after it was dead-lettered");
-                        Ended::Settled(Verdict::Duplicate)
+                        ExecutionEnd::Settled(Verdict::Duplicate)
                     }
                     Recorded::Lost => {
-                        Ended::Outage("the server may have come back without what the handler wrote".to_owned())
+                        ExecutionEnd::Outage("the server may have come back without what the handler wrote".to_owned())
                     }
                 }
             }
             Err(error) => {
                 self.local().unrecorded.insert(key, done);
-                Ended::Outage(error.to_string())
+                ExecutionEnd::Outage(error.to_string())
             }
         }
     }

@@ -23,8 +23,8 @@ use crate::delivery::content::Content;
 use crate::delivery::dead_letter::DeadLetter;
 use crate::delivery::registry::{Prepared, PreparedCall, RemoteClaim, Runs};
 use crate::delivery::{
-    Attempts, BatchError, Begun, Ended, Execution, Inbox, Incoming, Next, OrderSetting, Outage, Outcome, ReadPosition,
-    Unit, Verdict, Waiting,
+    Attempts, BatchError, Begun, Execution, ExecutionEnd, Inbox, Incoming, Next, OrderSetting, Outage, ReadPosition,
+    Setback, Unit, Verdict, Waiting,
 };
 use crate::handler::failure::{Failure, Postponed};
 use crate::handler::rate::Rate;
@@ -102,7 +102,7 @@ impl Inbox for SqlInbox {
         self.ask(dead_letter::unread::mark_as_reviewed(&self.pool, event_id, subscriber)).await
     }
 
-    async fn run(self, execution: Execution<Letter>, mut handler: Box<dyn Prepared>) -> Ended {
+    async fn run(self, execution: Execution<Letter>, mut handler: Box<dyn Prepared>) -> ExecutionEnd {
         // Both are held until the transaction has ended.
         let _connection;
         let _turn;
@@ -114,7 +114,7 @@ impl Inbox for SqlInbox {
                 }
                 _connection = match self.connection_to_record(execution.name, call).await {
                     Ok(connection) => connection,
-                    Err(postponed) => return Ended::Failed(postponed.into()),
+                    Err(postponed) => return ExecutionEnd::Failed(postponed.into()),
                 };
                 if let Some(remote) = call.recording_claim() {
                     return self.run_in_program(execution, &*remote).await;
@@ -122,7 +122,7 @@ impl Inbox for SqlInbox {
             }
             Runs::AfterStep(step) => match self.ask(step.ask(&self.pool, self.context.name).map(Ok)).await {
                 Ok(turn) => _turn = turn,
-                Err(Outage(why)) => return Ended::Outage(why),
+                Err(Outage(why)) => return ExecutionEnd::Outage(why),
             },
             Runs::InProgram(remote) => return self.run_in_program(execution, &*remote).await,
         }
@@ -160,7 +160,7 @@ impl Inbox for SqlInbox {
         Ok(self.context.links.bound(batch::transaction(&self, &units)).await?)
     }
 
-    async fn park_batch(self, units: Vec<(Unit, Outcome)>) -> Result<Vec<Option<Verdict>>, Outage> {
+    async fn park_batch(self, units: Vec<(Unit, Setback)>) -> Result<Vec<Option<Verdict>>, Outage> {
         self.ask(pacing::park_all(&self, &units)).await
     }
 
@@ -214,9 +214,9 @@ impl Inbox for SqlInbox {
 }
 
 impl SqlInbox {
-    async fn run_in_program(&self, execution: Execution<Letter>, remote: &dyn RemoteClaim) -> Ended {
+    async fn run_in_program(&self, execution: Execution<Letter>, remote: &dyn RemoteClaim) -> ExecutionEnd {
         let ended = crate::sidecar::store::run(self, execution, remote, None).boxed().await;
-        ended.unwrap_or_else(|Outage(why)| Ended::Outage(why))
+        ended.unwrap_or_else(|Outage(why)| ExecutionEnd::Outage(why))
     }
 
     /// An outside call holds no connection, so the handler that records its result takes its turn for one only now.
@@ -239,13 +239,13 @@ impl SqlInbox {
         &self,
         execution: &Execution<Letter>,
         call: &mut dyn PreparedCall,
-    ) -> Result<(), Ended> {
+    ) -> Result<(), ExecutionEnd> {
         let Execution { name, incoming, letter, .. } = execution;
         let delivery =
             calls::Delivery { subscriber: name, incoming, attempt: execution.attempt, is_letter: letter.is_some() };
         match self.context.links.bound(calls::make(self, delivery, call)).await {
             Ok(Called::Done) => Ok(()),
-            Ok(Called::Overtaken) => Err(Ended::Elsewhere),
+            Ok(Called::Overtaken) => Err(ExecutionEnd::Elsewhere),
             Err(failure) => Err(from_failure(failure)),
         }
     }
@@ -259,45 +259,45 @@ impl From<sqlx::Error> for Outage {
 }
 
 /// Whether to commit or roll back the transaction.
-pub(super) enum Step {
+pub(super) enum TransactionEnd {
     Commit(Verdict),
-    Stop(Ended),
+    Stop(ExecutionEnd),
 }
 
 impl Execution<Letter> {
-    async fn transaction(self, inbox: &SqlInbox, prepared: Box<dyn Prepared>) -> Ended {
+    async fn transaction(self, inbox: &SqlInbox, prepared: Box<dyn Prepared>) -> ExecutionEnd {
         let mut tx = match self.begin(inbox).await {
             Ok(tx) => tx,
             Err(ended) => return ended,
         };
         let step = match self.claim(inbox, &mut tx).await.transpose() {
             Some(step) => step,
-            None => self.handle(inbox, &mut tx, prepared).await.map(Step::Commit),
+            None => self.handle(inbox, &mut tx, prepared).await.map(TransactionEnd::Commit),
         };
         conclude(tx, step).await
     }
 
     /// Claims a delivery that another program will claim, and rolls back. So duplicates, order and held keys have one set of rules.
     /// `None` if nothing is in the program's way.
-    pub(crate) async fn try_claim(&self, inbox: &SqlInbox) -> Option<Ended> {
+    pub(crate) async fn try_claim(&self, inbox: &SqlInbox) -> Option<ExecutionEnd> {
         let mut tx = match self.begin(inbox).await {
             Ok(tx) => tx,
             Err(ended) => return Some(ended),
         };
         match self.claim(inbox, &mut tx).await.transpose() {
             Some(step) => Some(conclude(tx, step).await),
-            None => tx.rollback().await.err().map(|error| Ended::Outage(error.to_string())),
+            None => tx.rollback().await.err().map(|error| ExecutionEnd::Outage(error.to_string())),
         }
     }
 
-    async fn begin(&self, inbox: &SqlInbox) -> Result<Tx, Ended> {
-        let cause = self.incoming.metadata().map_err(|error| Ended::Undecodable(error.clone()))?;
+    async fn begin(&self, inbox: &SqlInbox) -> Result<Tx, ExecutionEnd> {
+        let cause = self.incoming.metadata().map_err(|error| ExecutionEnd::Undecodable(error.clone()))?;
         let begun = uncounted::wait(Tx::begin_reaction(&inbox.database, &inbox.context, self.name, cause)).await;
-        begun.map_err(|error| Ended::Outage(error.to_string()))
+        begun.map_err(|error| ExecutionEnd::Outage(error.to_string()))
     }
 
     /// `None` if the delivery is claimed, and its handler may run.
-    pub(super) async fn claim(&self, inbox: &SqlInbox, tx: &mut Tx) -> Result<Option<Step>, Failure> {
+    pub(super) async fn claim(&self, inbox: &SqlInbox, tx: &mut Tx) -> Result<Option<TransactionEnd>, Failure> {
         let event_id = self.incoming.id();
         let claim = match &self.letter {
             None => claims::claim(tx, event_id, self.name, self.incoming.key(), self.incoming.content()).await?,
@@ -311,12 +311,12 @@ impl Execution<Letter> {
             // A redelivery was counted before it was found settled.
             Claim::Duplicate if self.attempt > 1 && self.letter.is_none() => {
                 super::attempts::forget(tx, event_id, self.name).await?;
-                Step::Commit(Verdict::Duplicate)
+                TransactionEnd::Commit(Verdict::Duplicate)
             }
-            Claim::Duplicate => Step::Stop(Ended::Settled(Verdict::Duplicate)),
-            Claim::Behind(event) => Step::Stop(Ended::Behind(event)),
-            Claim::Queued(event) => Step::Stop(Ended::Queued(event)),
-            Claim::Elsewhere => Step::Stop(Ended::Elsewhere),
+            Claim::Duplicate => TransactionEnd::Stop(ExecutionEnd::Settled(Verdict::Duplicate)),
+            Claim::Behind(event) => TransactionEnd::Stop(ExecutionEnd::Behind(event)),
+            Claim::Queued(event) => TransactionEnd::Stop(ExecutionEnd::Queued(event)),
+            Claim::Elsewhere => TransactionEnd::Stop(ExecutionEnd::Elsewhere),
         }))
     }
 
@@ -351,38 +351,38 @@ impl Execution<Letter> {
     }
 }
 
-async fn conclude(tx: Tx, step: Result<Step, Failure>) -> Ended {
+async fn conclude(tx: Tx, step: Result<TransactionEnd, Failure>) -> ExecutionEnd {
     match step {
-        Ok(Step::Commit(verdict)) => {
+        Ok(TransactionEnd::Commit(verdict)) => {
             failpoints::hit("consume.before_commit");
             match tx.commit().await {
-                Ok(()) => Ended::Settled(verdict),
+                Ok(()) => ExecutionEnd::Settled(verdict),
                 Err(error) => from_database(error),
             }
         }
-        Ok(Step::Stop(ended)) => roll_back(tx, ended).await,
+        Ok(TransactionEnd::Stop(ended)) => roll_back(tx, ended).await,
         Err(failure) => roll_back(tx, from_failure(failure)).await,
     }
 }
 
-async fn roll_back(tx: Tx, ended: Ended) -> Ended {
+async fn roll_back(tx: Tx, ended: ExecutionEnd) -> ExecutionEnd {
     match tx.rollback().await {
         Ok(()) => ended,
         // The connection is gone, and with it the transaction. The handler's result is void, since it ran without a database.
-        Err(error) => Ended::Outage(error.to_string()),
+        Err(error) => ExecutionEnd::Outage(error.to_string()),
     }
 }
 
 /// Classifies a database error as an outage or a failure.
-fn from_database(error: sqlx::Error) -> Ended {
-    if is_outage(&error) { Ended::Outage(error.to_string()) } else { Ended::Failed(Failure::from(error)) }
+fn from_database(error: sqlx::Error) -> ExecutionEnd {
+    if is_outage(&error) { ExecutionEnd::Outage(error.to_string()) } else { ExecutionEnd::Failed(Failure::from(error)) }
 }
 
 /// Classifies a handler's failure. One caused by an outage does not count against the handler.
-pub(super) fn from_failure(failure: Failure) -> Ended {
+pub(super) fn from_failure(failure: Failure) -> ExecutionEnd {
     match database_error(failure.error()) {
-        Some(database) if is_outage(database) => Ended::Outage(failure.to_string()),
-        _ => Ended::Failed(failure),
+        Some(database) if is_outage(database) => ExecutionEnd::Outage(failure.to_string()),
+        _ => ExecutionEnd::Failed(failure),
     }
 }
 

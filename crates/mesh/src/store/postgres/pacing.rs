@@ -9,7 +9,7 @@ use sqlx::PgPool;
 use super::{SqlInbox, dead_letter};
 use crate::delivery::dead_letter::DeadLetter;
 use crate::delivery::pacing::RESERVE_AHEAD;
-use crate::delivery::{Outcome, Unit, Verdict};
+use crate::delivery::{Setback, Unit, Verdict};
 use crate::handler::rate::Rate;
 use crate::handler::tx::BEGIN;
 use crate::store::operation::PauseChange;
@@ -117,7 +117,7 @@ pub(super) async fn parked(pool: &PgPool, subscriber: &str) -> sqlx::Result<u64>
 }
 
 /// Parks deliveries with one commit. Duplicates, and events that may be recorded under another id, are left to run alone.
-pub(super) async fn park_all(inbox: &SqlInbox, units: &[(Unit, Outcome)]) -> sqlx::Result<Vec<Option<Verdict>>> {
+pub(super) async fn park_all(inbox: &SqlInbox, units: &[(Unit, Setback)]) -> sqlx::Result<Vec<Option<Verdict>>> {
     let mut sorted: Vec<_> = units.iter().enumerate().collect();
     sorted.retain(|(_, (unit, _))| unit.incoming.unscoped_id().is_none());
     // Claim in the order of every other batch, so that two of them cannot deadlock.

@@ -21,12 +21,12 @@ use uuid::Uuid;
 use super::SqlInbox;
 use super::dead_letter::record::LoadedLetter;
 use super::dead_letter::{Letter, held_order, preview};
-use super::inbox::Step;
+use super::inbox::TransactionEnd;
 use crate::base::panics;
 use crate::base::patience;
 use crate::delivery::dead_letter::plan::Plan;
 use crate::delivery::registry::RemoteClaim;
-use crate::delivery::{Ended, ErasedSubscriber, Execution, Prepared, Registry, Runs};
+use crate::delivery::{ErasedSubscriber, Execution, ExecutionEnd, Prepared, Registry, Runs};
 use crate::handler::failure::Failure;
 use crate::handler::kind::Kind;
 use crate::handler::tx::limits::SHARED_MAX;
@@ -218,12 +218,12 @@ impl SqlInbox {
         let execution = Execution { name, incoming: Arc::clone(&incoming), attempt, letter: Some(Letter::alone(id)) };
         match execution.claim(self, tx).await? {
             None => Ok(ControlFlow::Continue(execution)),
-            Some(Step::Commit(verdict) | Step::Stop(Ended::Settled(verdict))) => {
+            Some(TransactionEnd::Commit(verdict) | TransactionEnd::Stop(ExecutionEnd::Settled(verdict))) => {
                 sqlx::raw_sql(KEEP_LETTER).execute(&mut *tx).await?;
                 ends(verdict.label(), verdict.detail())
             }
-            Some(Step::Stop(Ended::Behind(event))) => waits(event),
-            Some(Step::Stop(_)) => ends("waits", "a redrive or a rebuild is running"),
+            Some(TransactionEnd::Stop(ExecutionEnd::Behind(event))) => waits(event),
+            Some(TransactionEnd::Stop(_)) => ends("waits", "a redrive or a rebuild is running"),
         }
     }
 }

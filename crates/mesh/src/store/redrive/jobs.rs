@@ -6,7 +6,7 @@ use tokio::sync::Mutex;
 use tokio::time::{Interval, MissedTickBehavior, interval};
 use tokio_util::sync::CancellationToken;
 
-use super::{End, Engine, Outcome};
+use super::{End, Engine, LetterOutcome};
 use crate::base::lease;
 use crate::delivery::Inbox;
 
@@ -50,7 +50,7 @@ pub(crate) trait Jobs: Send + Sync + 'static {
         &self,
         job: &mut Self::Job,
         member: &Self::Member,
-        outcome: &Outcome,
+        outcome: &LetterOutcome,
         soft: &CancellationToken,
     ) -> impl Future<Output = Result<(), Self::Error>> + Send;
 

@@ -35,7 +35,7 @@ pub(crate) struct Engine<I: Inbox> {
 /// The result of trying to run a dead letter.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum End {
-    Outcome(Outcome),
+    Outcome(LetterOutcome),
     /// It did not begin, because it is in use elsewhere. It must be tried again.
     Busy,
     /// Its attempt was counted, and has no result yet. It must be tried again, as the same attempt.
@@ -44,7 +44,7 @@ pub(crate) enum End {
 
 /// The outcome for one dead letter.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Outcome {
+pub(crate) enum LetterOutcome {
     Redriven,
     Discarded,
     /// Nothing was left to do.
@@ -63,7 +63,7 @@ pub(crate) enum Outcome {
     Refused(String),
 }
 
-impl Outcome {
+impl LetterOutcome {
     pub(super) fn behind(event: Uuid) -> Self {
         Self::Waits(format!("{event} of the same key is still dead-lettered"))
     }
@@ -90,8 +90,8 @@ impl Outcome {
     }
 }
 
-impl From<Outcome> for End {
-    fn from(outcome: Outcome) -> Self {
+impl From<LetterOutcome> for End {
+    fn from(outcome: LetterOutcome) -> Self {
         Self::Outcome(outcome)
     }
 }
@@ -111,8 +111,8 @@ impl<I: Inbox> Engine<I> {
     }
 
     /// The outcome of a dead letter whose subscriber this build lacks.
-    pub(super) fn no_subscriber(&self, name: &str) -> Outcome {
-        Outcome::Refused(format!("{} has no subscriber `{name}`", self.context().build))
+    pub(super) fn no_subscriber(&self, name: &str) -> LetterOutcome {
+        LetterOutcome::Refused(format!("{} has no subscriber `{name}`", self.context().build))
     }
 
     /// Wakes both tasks to look for work.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use anyhow::anyhow;
 use uuid::Uuid;
 
-use super::{End, Engine, Outcome};
+use super::{End, Engine, LetterOutcome};
 use crate::base::clock::jittered;
 use crate::base::errors::describe;
 use crate::base::metrics;
@@ -14,7 +14,7 @@ use crate::base::ops::OpsEvent;
 use crate::base::redaction::MASKED;
 use crate::delivery::dead_letter::refusal::{Failed, Refusal, SPENT, is_spent, used_before};
 use crate::delivery::dead_letter::signature::signature;
-use crate::delivery::{DeadReason, Ended, ErasedSubscriber, Inbox, Incoming, ParkReason, Verdict, reporting};
+use crate::delivery::{DeadReason, ErasedSubscriber, ExecutionEnd, Inbox, Incoming, ParkReason, Verdict, reporting};
 use crate::handler::failure::{Failure, Postponed, text_of};
 
 /// One counted execution of a dead letter.
@@ -86,27 +86,27 @@ impl<I: Reruns> Engine<I> {
         }
         match self.delivery.redeliver(run.subscriber, incoming, run.attempt, run.letter).await {
             // The claim has removed the dead letter, and the store has made a new one.
-            Ended::Settled(Verdict::Dead(reason)) => {
+            ExecutionEnd::Settled(Verdict::Dead(reason)) => {
                 let detail = reason.code().to_owned();
-                Ok(Outcome::Failed { signature: signature(run.subscriber.name(), &detail), detail }.into())
+                Ok(LetterOutcome::Failed { signature: signature(run.subscriber.name(), &detail), detail }.into())
             }
-            Ended::Settled(verdict) => {
+            ExecutionEnd::Settled(verdict) => {
                 inbox.remove(run, &verdict).await?;
                 Ok(self.settled(run, &verdict).into())
             }
-            Ended::Behind(event) | Ended::Queued(event) => Ok(Outcome::behind(event).into()),
-            Ended::Elsewhere => Ok(End::Unended),
-            Ended::Outage(why) => self.outage(run, &incoming.for_log(&why)).await,
-            Ended::Failed(Failure::Outage(error)) => self.outage(run, &incoming.for_log(&text_of(&error))).await,
-            Ended::Undecodable(error) => {
+            ExecutionEnd::Behind(event) | ExecutionEnd::Queued(event) => Ok(LetterOutcome::behind(event).into()),
+            ExecutionEnd::Elsewhere => Ok(End::Unended),
+            ExecutionEnd::Outage(why) => self.outage(run, &incoming.for_log(&why)).await,
+            ExecutionEnd::Failed(Failure::Outage(error)) => self.outage(run, &incoming.for_log(&text_of(&error))).await,
+            ExecutionEnd::Undecodable(error) => {
                 let reason =
                     if error.is_newer() { ParkReason::NewerVersion } else { ParkReason::Undecodable(error.reason()) };
                 self.record(run, self.failed(run, &Refusal::Parked(reason, describe(&error))), Some(incoming)).await
             }
-            Ended::Failed(failure) => {
+            ExecutionEnd::Failed(failure) => {
                 if let Some(postponed) = failure.postponed() {
                     inbox.postpone(run, postponed, used_before(run.attempt, policy)).await?;
-                    return Ok(Outcome::Postponed { why: postponed.why.clone(), delay: postponed.delay }.into());
+                    return Ok(LetterOutcome::Postponed { why: postponed.why.clone(), delay: postponed.delay }.into());
                 }
                 if inbox.may_still_settle(run, self.delivery.until_ended(incoming, run.subscriber.name())).await? {
                     return Ok(End::Unended);
@@ -116,13 +116,13 @@ impl<I: Reruns> Engine<I> {
         }
     }
 
-    fn settled(&self, run: &Rerun<'_, I>, verdict: &Verdict) -> Outcome {
+    fn settled(&self, run: &Rerun<'_, I>, verdict: &Verdict) -> LetterOutcome {
         // An automatic retry continues with its key's next dead letter, so it needs no wake-up.
         if run.job.is_some() {
             self.wake_retries();
         }
         if *verdict == Verdict::Duplicate {
-            return Outcome::Settled;
+            return LetterOutcome::Settled;
         }
         let subscriber = run.subscriber.name();
         metrics::redriven(subscriber);
@@ -144,7 +144,7 @@ impl<I: Reruns> Engine<I> {
         if run.job.is_some() || run.attempt > 1 || run.reason != "retrying" {
             self.emit(OpsEvent::redriven(subscriber, run.event_id, run.job));
         }
-        Outcome::Redriven
+        LetterOutcome::Redriven
     }
 
     /// The dead letter is tried again, and no attempt is used up.
@@ -199,7 +199,7 @@ impl<I: Reruns> Engine<I> {
         }
         metrics::redrive_failed(subscriber);
         self.emit(OpsEvent::redrive_failed(subscriber, run.event_id, run.job, &logged));
-        Ok(Outcome::Failed { detail: failed.detail, signature: failed.signature }.into())
+        Ok(LetterOutcome::Failed { detail: failed.detail, signature: failed.signature }.into())
     }
 
     fn emit(&self, event: OpsEvent) {

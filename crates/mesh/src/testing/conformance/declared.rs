@@ -7,7 +7,7 @@ use sagamesh_contracts::catalogue::ServiceEntry;
 use serde::Deserialize;
 
 use super::trial::Trial;
-use super::{Outcome, Rule};
+use super::{Checked, Rule};
 
 /// The files that declare the events a service consumes and publishes. Paths are relative to the package under test.
 #[derive(Debug, Clone, Copy)]
@@ -27,7 +27,7 @@ struct Durable {
     filter_subjects: Vec<String>,
 }
 
-pub(super) fn check<G>(trial: &Trial<G>, declared: &Declared) -> Outcome {
+pub(super) fn check<G>(trial: &Trial<G>, declared: &Declared) -> Checked {
     let name = trial.name();
     if !is_kebab_case(name) {
         return trial.broken(Rule::Name, format!("{name:?} is not kebab-case"));
@@ -65,7 +65,7 @@ pub(super) fn check<G>(trial: &Trial<G>, declared: &Declared) -> Outcome {
 }
 
 /// Checks that the catalogue lists every event that the handler published.
-pub(super) fn check_published<G>(trial: &Trial<G>, declared: &Declared, published: &[String]) -> Outcome {
+pub(super) fn check_published<G>(trial: &Trial<G>, declared: &Declared, published: &[String]) -> Checked {
     let entry: ServiceEntry = read(declared.catalogue)?;
     let reactions = || entry.reactions.iter().filter(|reaction| reaction.subscriber == trial.name());
     let undeclared = published.iter().find(|published| {

@@ -6,13 +6,13 @@ use uuid::Uuid;
 use super::repeats::Handling;
 use super::trial::{Trial, is_handled};
 use super::wire::Fault;
-use super::{Outcome, Rule};
+use super::{Checked, Rule};
 use crate::delivery::{DeadReason, RetryCause, Verdict};
 
 /// The faults injected after a statement has run: the handler gets an error, or loses its connection.
 const FAULTS: [Fault; 2] = [Fault::Error, Fault::Cut];
 
-pub(super) async fn check<G>(trial: &Trial<G>, messages: &[RawMessage], handled: &Handling) -> Outcome {
+pub(super) async fn check<G>(trial: &Trial<G>, messages: &[RawMessage], handled: &Handling) -> Checked {
     for (index, message) in messages.iter().enumerate() {
         let commit = handled.statements[index];
         for statement in 1..commit {
@@ -28,7 +28,7 @@ pub(super) async fn check<G>(trial: &Trial<G>, messages: &[RawMessage], handled:
     }
 }
 
-async fn fail<G>(trial: &Trial<G>, message: &RawMessage, statement: usize, fault: Fault) -> Outcome {
+async fn fail<G>(trial: &Trial<G>, message: &RawMessage, statement: usize, fault: Fault) -> Checked {
     let before = trial.snapshot().await?;
     trial.wire.arm(statement, fault);
     let verdict = trial.deliver(message, false).await;
@@ -56,7 +56,7 @@ async fn fail<G>(trial: &Trial<G>, message: &RawMessage, statement: usize, fault
 }
 
 /// Lets the commit succeed but report a failure. The redelivery must be an ordinary duplicate.
-async fn fail_commit<G>(trial: &Trial<G>, message: &RawMessage, statement: usize) -> Outcome {
+async fn fail_commit<G>(trial: &Trial<G>, message: &RawMessage, statement: usize) -> Checked {
     trial.wire.arm(statement, Fault::Error);
     let verdict = trial.deliver(message, false).await;
     trial.wire.take_fired();
@@ -70,7 +70,7 @@ async fn fail_commit<G>(trial: &Trial<G>, message: &RawMessage, statement: usize
 }
 
 /// Forgets the attempts of a delivery, so that the next one is its first; returns how many there were.
-async fn forget<G>(trial: &Trial<G>, message: &RawMessage) -> Outcome<i32> {
+async fn forget<G>(trial: &Trial<G>, message: &RawMessage) -> Checked<i32> {
     let id = peek(message).map_or(Uuid::nil(), |metadata| metadata.occurrence());
     let name = trial.name();
     let attempts = sqlx::query_scalar!(

@@ -97,7 +97,7 @@ impl From<sqlx::Error> for ConformanceError {
     }
 }
 
-type Outcome<T = ()> = Result<T, ConformanceError>;
+type Checked<T = ()> = Result<T, ConformanceError>;
 
 /// Checks a subscriber against every [`Rule`].
 ///

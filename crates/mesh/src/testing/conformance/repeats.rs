@@ -4,7 +4,7 @@ use envelope::RawMessage;
 
 use super::snapshot::Snapshot;
 use super::trial::{Trial, is_handled};
-use super::{Outcome, Rule};
+use super::{Checked, Rule};
 use crate::delivery::Verdict;
 
 /// The samples handled in order, one transaction each.
@@ -18,7 +18,7 @@ pub(super) struct Handling {
     pub(super) statements: Vec<usize>,
 }
 
-pub(super) async fn check<G>(trial: &Trial<G>, messages: &[RawMessage]) -> Outcome<Handling> {
+pub(super) async fn check<G>(trial: &Trial<G>, messages: &[RawMessage]) -> Checked<Handling> {
     let before = trial.snapshot().await?;
     let mut verdicts = Vec::new();
     let mut statements = Vec::new();
@@ -45,7 +45,7 @@ pub(super) async fn check<G>(trial: &Trial<G>, messages: &[RawMessage]) -> Outco
     Ok(Handling { verdicts, effect, published, statements })
 }
 
-async fn again<G>(trial: &Trial<G>, messages: &[RawMessage], effect: &Snapshot) -> Outcome {
+async fn again<G>(trial: &Trial<G>, messages: &[RawMessage], effect: &Snapshot) -> Checked {
     for (message, n) in messages.iter().zip(1..) {
         let verdict = trial.deliver(message, true).await;
         if verdict != Verdict::Duplicate {

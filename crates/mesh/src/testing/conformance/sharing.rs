@@ -6,13 +6,13 @@ use envelope::RawMessage;
 
 use super::repeats::Handling;
 use super::trial::Trial;
-use super::{Outcome, Rule};
+use super::{Checked, Rule};
 use crate::delivery::Verdict;
 
 /// A busy machine can make any handler too slow for a shared transaction, so one try proves nothing.
 const TRIES_MAX: u32 = 5;
 
-pub(super) async fn check<G>(trial: &Trial<G>, messages: &[RawMessage], handled: &Handling) -> Outcome {
+pub(super) async fn check<G>(trial: &Trial<G>, messages: &[RawMessage], handled: &Handling) -> Checked {
     if !trial.may_share() {
         return Ok(());
     }

@@ -9,7 +9,7 @@ use sqlx::PgPool;
 
 use super::snapshot::Snapshot;
 use super::wire::Wire;
-use super::{ConformanceError, Outcome, Rule};
+use super::{Checked, ConformanceError, Rule};
 use crate::delivery::{Delivery, ErasedSubscriber, Incoming, Next, Unit, Verdict};
 use crate::store::postgres::SqlInbox;
 use crate::testing::TestBed;
@@ -25,7 +25,7 @@ pub(super) struct Trial<G> {
 }
 
 impl<G> Trial<G> {
-    pub(super) async fn begin((guard, bed): (G, TestBed), subscriber: &str) -> Outcome<Self> {
+    pub(super) async fn begin((guard, bed): (G, TestBed), subscriber: &str) -> Checked<Self> {
         let named = bed.registry.iter().find(|known| known.name() == subscriber).cloned();
         let named = named.with_context(|| format!("the service has no subscriber `{subscriber}`"))?;
         let wire = Wire::open(&bed.pool().connect_options()).await.context("the wire to the database")?;
@@ -72,11 +72,11 @@ impl<G> Trial<G> {
     }
 
     /// Takes a snapshot of the service's state.
-    pub(super) async fn snapshot(&self) -> Outcome<Snapshot> {
+    pub(super) async fn snapshot(&self) -> Checked<Snapshot> {
         Ok(Snapshot::take(self.pool()).await?)
     }
 
-    pub(super) fn broken<T>(&self, rule: Rule, seen: impl Into<String>) -> Outcome<T> {
+    pub(super) fn broken<T>(&self, rule: Rule, seen: impl Into<String>) -> Checked<T> {
         Err(ConformanceError::Broken { subscriber: self.name().to_owned(), rule, seen: seen.into() })
     }
 }

@@ -5,10 +5,10 @@ use envelope::{RawMessage, Subject, peek};
 use uuid::Uuid;
 
 use super::trial::Trial;
-use super::{Outcome, Rule};
+use super::{Checked, Rule};
 use crate::delivery::{ParkReason, Verdict};
 
-pub(super) async fn check<G>(trial: &Trial<G>, messages: &[RawMessage]) -> Outcome {
+pub(super) async fn check<G>(trial: &Trial<G>, messages: &[RawMessage]) -> Checked {
     let before = trial.snapshot().await?;
     for message in messages {
         let garbled = garbled(message).context("a copy that cannot be decoded")?;
@@ -50,7 +50,7 @@ fn newer(message: &RawMessage) -> anyhow::Result<RawMessage> {
     Ok(RawMessage { subject: subject.as_str().to_owned(), headers, body: message.body.clone() })
 }
 
-async fn check_dead_letter<G>(trial: &Trial<G>, message: &RawMessage, verdict: &Verdict) -> Outcome {
+async fn check_dead_letter<G>(trial: &Trial<G>, message: &RawMessage, verdict: &Verdict) -> Checked {
     let id = trial.incoming(message, false).id();
     let letter = sqlx::query!(
         "select reason, headers, payload from mesh.dead_letter where event_id = $1 and subscriber = $2",

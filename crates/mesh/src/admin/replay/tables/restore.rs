@@ -22,13 +22,13 @@ use super::{CapturedRows, Table};
 const POLL: Duration = Duration::from_millis(5);
 
 /// One row after one step.
-struct Outcome {
+struct RowAfterStep {
     captured: Option<Row>,
     replayed: Option<Row>,
 }
 
 /// The outcomes of each table and row id, by the time of their step in production.
-type Outcomes = HashMap<(&'static str, String), BTreeMap<i64, Outcome>>;
+type Outcomes = HashMap<(&'static str, String), BTreeMap<i64, RowAfterStep>>;
 
 /// Remembers what the replayed flows have written, so that the rows of a later flow do not undo a fix.
 #[derive(Default)]
@@ -118,7 +118,7 @@ impl Restorer {
             layout.set_next_ids(db, &[]).await?;
             for (id, captured) in plan.left {
                 let replayed = layout.select(db, &id).await?.pop();
-                outcomes.entry((layout.name, id)).or_default().insert(plan.at, Outcome { captured, replayed });
+                outcomes.entry((layout.name, id)).or_default().insert(plan.at, RowAfterStep { captured, replayed });
             }
         }
         result
@@ -151,7 +151,7 @@ async fn layout_of(db: &mut PgConnection, tables: &[Table], name: &str) -> anyho
 fn keeping_fixes(layout: &Layout, outcomes: &Outcomes, found: &Row, at: i64) -> Option<Row> {
     let id = layout.id(found);
     let earlier = outcomes.get(&(layout.name, id.clone())).and_then(|by_time| by_time.range(..at).next_back());
-    let Some((_, Outcome { captured, replayed })) = earlier else { return Some(found.clone()) };
+    let Some((_, RowAfterStep { captured, replayed })) = earlier else { return Some(found.clone()) };
     Change { id, old: captured.clone(), new: Some(found.clone()) }.applied_to(replayed.as_ref(), layout)
 }
 

@@ -11,7 +11,7 @@ use crate::delivery::dead_letter::refusal::FAILURES_IN_ROW_MAX;
 use crate::nats::bucket::StoredEntry;
 use crate::store::kv::dead_letters::Letter;
 use crate::store::operation::{TROUBLES_MAX, sanitize_reason};
-use crate::store::redrive::Outcome;
+use crate::store::redrive::LetterOutcome;
 
 /// A redrive or discard, with the same fields as the table `mesh.operation`. Its members are in the preview with the same token.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -117,7 +117,7 @@ impl Job {
     }
 
     /// Records the next member's outcome. Stops the job if the same failure keeps recurring.
-    pub(super) fn conclude(&mut self, member: &Member, outcome: &Outcome, now: Timestamp) {
+    pub(super) fn conclude(&mut self, member: &Member, outcome: &LetterOutcome, now: Timestamp) {
         self.done += 1;
         *self.outcomes.entry(outcome.code().to_owned()).or_default() += 1;
         if outcome.detail().is_some() && (self.troubles.len() as u64) < TROUBLES_MAX.unsigned_abs() {
@@ -130,11 +130,11 @@ impl Job {
             });
         }
         match outcome {
-            Outcome::Redriven => {
+            LetterOutcome::Redriven => {
                 self.failures_in_row = 0;
                 self.last_signature = None;
             }
-            Outcome::Failed { signature, .. } => self.count_failure(signature, now),
+            LetterOutcome::Failed { signature, .. } => self.count_failure(signature, now),
             _ => {}
         }
         if self.done >= self.total {
@@ -238,14 +238,14 @@ mod tests {
         Member { id: 17, place, revision: 17, name, event_id: Uuid::from_u128(3), subscriber }
     }
 
-    fn failed(signature: &str) -> Outcome {
-        Outcome::Failed { detail: "no paper".to_owned(), signature: signature.to_owned() }
+    fn failed(signature: &str) -> LetterOutcome {
+        LetterOutcome::Failed { detail: "no paper".to_owned(), signature: signature.to_owned() }
     }
 
     #[test]
     fn it_is_finished_when_every_member_has_its_outcome() {
         let mut job = job(3);
-        for outcome in [Outcome::Redriven, Outcome::Settled, failed("a")] {
+        for outcome in [LetterOutcome::Redriven, LetterOutcome::Settled, failed("a")] {
             assert!(job.is_running());
             job.conclude(&member(), &outcome, now());
         }
@@ -263,7 +263,7 @@ mod tests {
             job.conclude(&member(), &outcome, now());
             assert!(job.is_running());
         }
-        job.conclude(&member(), &Outcome::Redriven, now());
+        job.conclude(&member(), &LetterOutcome::Redriven, now());
         for _ in 0..4 {
             job.conclude(&member(), &failed("a"), now());
             assert!(job.is_running(), "a success resets the count");
@@ -272,7 +272,7 @@ mod tests {
         assert_eq!(job.overview().stop_reason.as_deref(), Some("5 failures in a row: a"));
         // Concluding the last member leaves a stopped job stopped.
         job.done = 19;
-        job.conclude(&member(), &Outcome::Settled, now());
+        job.conclude(&member(), &LetterOutcome::Settled, now());
         assert_eq!(job.state, State::Stopped);
     }
 }

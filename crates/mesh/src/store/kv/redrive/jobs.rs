@@ -11,7 +11,7 @@ use crate::base::patience;
 use crate::nats::bucket::{KvError, StoredEntry};
 use crate::store::operation::OperationError;
 use crate::store::redrive::jobs::{Jobs, LEASE, RENEW_EVERY, wait_to_try_again};
-use crate::store::redrive::{End, Outcome};
+use crate::store::redrive::{End, LetterOutcome};
 
 /// A job that this process works on.
 pub(crate) struct LeasedJob {
@@ -91,7 +91,7 @@ impl Jobs for KvRedriver {
         &self,
         job: &mut LeasedJob,
         step: &Step,
-        outcome: &Outcome,
+        outcome: &LetterOutcome,
         soft: &CancellationToken,
     ) -> Result<(), KvError> {
         // A process that takes the job over determines this member's outcome on its own.

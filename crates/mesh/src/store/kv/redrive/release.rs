@@ -15,7 +15,7 @@ use crate::nats::bucket::{KvError, StoredEntry};
 use crate::store::kv::dead_letters::Letter;
 use crate::store::kv::entry::Redrive;
 use crate::store::redrive::retries::{Retries, TASK, Tasks};
-use crate::store::redrive::{End, Outcome};
+use crate::store::redrive::{End, LetterOutcome};
 
 /// The number of keys that are retried concurrently.
 const CONCURRENT_KEYS: usize = 8;
@@ -102,7 +102,7 @@ impl KvRedriver {
         loop {
             let end = self.run_letter(&name, Redrive::Automatic, |now| now.value.is_auto_retried()).await?;
             // Otherwise the dead letter waits for its retry time, or is running elsewhere.
-            let is_resolved = matches!(end, End::Outcome(Outcome::Redriven | Outcome::Settled));
+            let is_resolved = matches!(end, End::Outcome(LetterOutcome::Redriven | LetterOutcome::Settled));
             if !is_resolved || soft.is_cancelled() {
                 return Ok(());
             }

@@ -26,7 +26,7 @@ use crate::store::kv::dead_letters::{Discarded, Letter, name_of, subscriber_key}
 use crate::store::kv::entry::{FailedAttempt, Redrive, Requeue, State};
 use crate::store::kv::inbox::Requeued;
 use crate::store::redrive::rerun::{Rerun, Reruns, interruption};
-use crate::store::redrive::{End, Outcome};
+use crate::store::redrive::{End, LetterOutcome};
 
 /// The inbox cannot have expired a dead letter younger than this: its settled entries live for days at least.
 const REMEMBERED: Duration = Duration::from_secs(24 * 3_600);
@@ -51,7 +51,7 @@ impl KvRedriver {
     ) -> Result<End, KvError> {
         let key = name.rsplit_once('.').map_or(name, |(key, _)| key);
         let Some(_guard) = self.lock_key(key.to_owned()) else { return Ok(End::Busy) };
-        let Some(stored) = self.letters().find(name).await? else { return Ok(Outcome::Settled.into()) };
+        let Some(stored) = self.letters().find(name).await? else { return Ok(LetterOutcome::Settled.into()) };
         if !is_free(&stored) {
             return Ok(End::Busy);
         }
@@ -62,7 +62,7 @@ impl KvRedriver {
         if let Some(earlier) =
             of_key.iter().rfind(|other| other.order() < stored.order() && !other.value.is_discarded())
         {
-            return Ok(Outcome::behind(earlier.value.event_id).into());
+            return Ok(LetterOutcome::behind(earlier.value.event_id).into());
         }
         let (incoming, read_as) = self.incoming(&stored).await?;
         // A build that can decode what the previous one could not may find a different key from the stored one.
@@ -100,7 +100,9 @@ impl KvRedriver {
             permit.is_some()
         };
         match self.inbox().requeue(requeued, admits).await? {
-            Requeue::Settled => self.letters().remove(&stored.value.name()).await.map(|()| Outcome::Settled.into()),
+            Requeue::Settled => {
+                self.letters().remove(&stored.value.name()).await.map(|()| LetterOutcome::Settled.into())
+            }
             Requeue::Elsewhere => Ok(End::Busy),
             // Whether its effect happened is unknown.
             Requeue::Interrupted(attempt) => self.engine.fail(&run(attempt), interruption()).await,
@@ -136,7 +138,7 @@ impl KvRedriver {
 
     /// Discards a dead letter if it still matches the preview.
     pub(super) async fn discard_member(&self, member: &Member, job: &Job) -> Result<End, KvError> {
-        let Some(letter) = self.letters().find(&member.name).await? else { return Ok(Outcome::Settled.into()) };
+        let Some(letter) = self.letters().find(&member.name).await? else { return Ok(LetterOutcome::Settled.into()) };
         let (_, read_as) = self.incoming(&letter).await?;
         if !letter.value.is_discarded() {
             if letter.revision != member.revision {
@@ -159,10 +161,10 @@ impl KvRedriver {
         }
         if self.inbox().state(read_as, &letter.value.subscriber).await? == Some(State::Settled) {
             self.letters().remove(&member.name).await?;
-            return Ok(Outcome::Settled.into());
+            return Ok(LetterOutcome::Settled.into());
         }
         metrics::discarded(1);
-        Ok(Outcome::Discarded.into())
+        Ok(LetterOutcome::Discarded.into())
     }
 
     async fn is_running(&self, letter: &Letter, read_as: Uuid) -> Result<bool, KvError> {

@@ -15,7 +15,7 @@ use super::queue;
 use super::record::LoadedLetter;
 use super::redrive::Redriver;
 use crate::delivery::Attempts;
-use crate::store::redrive::{End, Outcome};
+use crate::store::redrive::{End, LetterOutcome};
 
 /// How long one key runs before it makes way for the others that are due.
 const TURN: Duration = Duration::from_millis(500);
@@ -47,12 +47,12 @@ impl Redriver {
                 self.engine.wake_retries();
             }
             match end {
-                End::Outcome(Outcome::Redriven) => {}
+                End::Outcome(LetterOutcome::Redriven) => {}
                 // Another task may be following the key, and have changed the deliveries that are loaded.
-                End::Outcome(Outcome::Settled) => page = Vec::new().into_iter(),
+                End::Outcome(LetterOutcome::Settled) => page = Vec::new().into_iter(),
                 // The delivery now waits for its next retry time.
-                End::Outcome(Outcome::Failed { .. }) => return Ok(true),
-                End::Outcome(Outcome::Postponed { delay, .. }) if !delay.is_zero() => return Ok(true),
+                End::Outcome(LetterOutcome::Failed { .. }) => return Ok(true),
+                End::Outcome(LetterOutcome::Postponed { delay, .. }) if !delay.is_zero() => return Ok(true),
                 End::Outcome(_) if backlog == QUEUE => {
                     // A delivery that was postponed has left the queue already.
                     queue::leave(&self.pool, &first.subscriber, &key).await?;
@@ -99,7 +99,9 @@ impl Redriver {
         };
         match delivery.may_release(subscriber.name(), first.tenant).await {
             Ok(true) => {}
-            Ok(false) => return Ok(Outcome::Waits("its subscriber is paused or at its rate limit".to_owned()).into()),
+            Ok(false) => {
+                return Ok(LetterOutcome::Waits("its subscriber is paused or at its rate limit".to_owned()).into());
+            }
             Err(_) => return Ok(End::Busy),
         }
         let letter = Letter::alone(first.id);

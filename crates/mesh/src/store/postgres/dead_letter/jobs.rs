@@ -8,7 +8,7 @@ use super::claim::{Item, Letter};
 use super::redrive::Redriver;
 use crate::base::patience;
 use crate::store::redrive::jobs::{Jobs, LEASE};
-use crate::store::redrive::{End, Outcome};
+use crate::store::redrive::{End, LetterOutcome};
 
 /// A redrive that this replica works on. A discard is done in the transaction that records it.
 #[derive(Debug)]
@@ -116,11 +116,11 @@ impl Jobs for Redriver {
         &self,
         _: &mut LeasedJob,
         member: &Member,
-        outcome: &Outcome,
+        outcome: &LetterOutcome,
         _: &CancellationToken,
     ) -> sqlx::Result<()> {
         // These two were recorded by the commit that changed the dead letter.
-        if !matches!(outcome, Outcome::Redriven | Outcome::Failed { .. }) {
+        if !matches!(outcome, LetterOutcome::Redriven | LetterOutcome::Failed { .. }) {
             member.letter.conclude(&self.pool, outcome.code(), outcome.detail()).await?;
         }
         self.local().unconcluded = None;

@@ -8,15 +8,15 @@ use crate::delivery::{ParkReason, Verdict};
 use crate::handler::failure::Postponed;
 use crate::store::postgres::SqlInbox;
 use crate::store::redrive::rerun::{Rerun, Reruns, interruption};
-use crate::store::redrive::{End, Outcome};
+use crate::store::redrive::{End, LetterOutcome};
 
 impl Redriver {
     /// Runs a dead letter, if it can be run now.
     pub(super) async fn run_letter(&self, letter: Letter, counted: bool) -> sqlx::Result<End> {
         match letter.begin(&self.pool, &self.names(), counted).await? {
             Begun::Loaded(loaded) => self.run_loaded(letter, &loaded).await,
-            Begun::Gone => Ok(Outcome::Settled.into()),
-            Begun::Waits(event) => Ok(Outcome::behind(event).into()),
+            Begun::Gone => Ok(LetterOutcome::Settled.into()),
+            Begun::Waits(event) => Ok(LetterOutcome::behind(event).into()),
             Begun::NoSubscriber(name) => Ok(self.engine.no_subscriber(&name).into()),
             Begun::Elsewhere => Ok(End::Busy),
         }
@@ -59,10 +59,10 @@ impl Redriver {
     pub(super) async fn record_interruption(&self, letter: Letter) -> sqlx::Result<End> {
         let failed = interruption();
         if letter.fail(&self.pool, 0, &failed, self.engine.context().build).await? {
-            return Ok(Outcome::Failed { detail: failed.detail, signature: failed.signature }.into());
+            return Ok(LetterOutcome::Failed { detail: failed.detail, signature: failed.signature }.into());
         }
         Ok(match letter.begin(&self.pool, &self.names(), true).await? {
-            Begun::Gone => Outcome::Settled.into(),
+            Begun::Gone => LetterOutcome::Settled.into(),
             _ => End::Unended,
         })
     }

@@ -14,7 +14,9 @@ use uuid::Uuid;
 use super::model::ReadModel;
 use super::run::Run;
 use crate::delivery::execution::isolated;
-use crate::delivery::{DeadReason, Ended, ErasedSubscriber, Incoming, Outage, Outcome, ParkReason, Unit, Verdict};
+use crate::delivery::{
+    DeadReason, ErasedSubscriber, ExecutionEnd, Incoming, Outage, ParkReason, Setback, Unit, Verdict,
+};
 use crate::handler::failure::{Failure, OrReject};
 use crate::handler::kind::Kind;
 use crate::handler::tx::{Tx, Writes};
@@ -43,7 +45,7 @@ pub(crate) struct Applier {
 enum Work {
     Reset(OffsetDateTime, RangeInclusive<u64>),
     Apply(Vec<Feed>),
-    SetAside(Vec<(Feed, Outcome)>),
+    SetAside(Vec<(Feed, Setback)>),
 }
 
 impl Applier {
@@ -69,8 +71,8 @@ impl Applier {
         for event in events {
             let outcome = match self.commit(Work::Apply(vec![event.clone()])).await? {
                 Ok(()) => continue,
-                Err(failure @ Failure::Reject(_)) => Outcome::Dead(DeadReason::Rejected, failure.to_string()),
-                Err(failure) => Outcome::Postponed(failure.requested_delay().unwrap_or_default(), failure.to_string()),
+                Err(failure @ Failure::Reject(_)) => Setback::Dead(DeadReason::Rejected, failure.to_string()),
+                Err(failure) => Setback::Postponed(failure.requested_delay().unwrap_or_default(), failure.to_string()),
             };
             let set_aside = self.commit(Work::SetAside(vec![(event.clone(), outcome)])).await?;
             set_aside.map_err(|failure| Outage(failure.to_string()))?;
@@ -82,12 +84,12 @@ impl Applier {
         let applier = self.clone();
         let task = async move {
             let committed = applier.inbox.context.links.bound(applier.run_work(work)).await;
-            committed.map_or_else(from_failure, |()| Ended::Settled(Verdict::Handled))
+            committed.map_or_else(from_failure, |()| ExecutionEnd::Settled(Verdict::Handled))
         };
         match isolated("a transaction of the rebuild", TIMEOUT, task).await {
-            Ended::Outage(why) => Err(Outage(why)),
-            Ended::Failed(failure @ Failure::Outage(_)) => Err(Outage(failure.to_string())),
-            Ended::Failed(failure) => Ok(Err(failure)),
+            ExecutionEnd::Outage(why) => Err(Outage(why)),
+            ExecutionEnd::Failed(failure @ Failure::Outage(_)) => Err(Outage(failure.to_string())),
+            ExecutionEnd::Failed(failure) => Ok(Err(failure)),
             _ => Ok(Ok(())),
         }
     }
@@ -205,7 +207,7 @@ impl Applier {
         Ok(())
     }
 
-    async fn claim_and_set_aside(&self, tx: &mut Tx, events: Vec<(Feed, Outcome)>) -> Result<(), Failure> {
+    async fn claim_and_set_aside(&self, tx: &mut Tx, events: Vec<(Feed, Setback)>) -> Result<(), Failure> {
         for (event, outcome) in events {
             if let Some(event) = self.claim(tx, vec![event]).await?.pop() {
                 self.set_aside(tx, &[(event, outcome)]).await?;
@@ -215,7 +217,7 @@ impl Applier {
     }
 
     /// Turns claimed events into dead letters.
-    async fn set_aside(&self, tx: &mut Tx, events: &[(Feed, Outcome)]) -> Result<(), Failure> {
+    async fn set_aside(&self, tx: &mut Tx, events: &[(Feed, Setback)]) -> Result<(), Failure> {
         for ((subscriber, event), outcome) in events {
             let unclaim = sqlx::query!(
                 "delete from mesh.inbox where subscriber = $1 and rebuild = $2 and event_id = $3",
@@ -242,7 +244,7 @@ impl Applier {
 }
 
 /// Separates the events that follow a dead letter of their subscriber and key.
-async fn split_blocked(db: impl PgExecutor<'_>, events: Vec<Feed>) -> sqlx::Result<(Vec<Feed>, Vec<(Feed, Outcome)>)> {
+async fn split_blocked(db: impl PgExecutor<'_>, events: Vec<Feed>) -> sqlx::Result<(Vec<Feed>, Vec<(Feed, Setback)>)> {
     let (subscribers, keys): (Vec<&str>, Vec<&str>) =
         events.iter().map(|(subscriber, event)| (subscriber.name(), event.key())).unzip();
     // The first dead letter of each of these keys.
@@ -265,7 +267,7 @@ async fn split_blocked(db: impl PgExecutor<'_>, events: Vec<Feed>) -> sqlx::Resu
         match first.filter(|first| first.sequence.unsigned_abs() <= event.stream_sequence()) {
             Some(first) => {
                 let detail = format!("{} of the same key is kept as a dead letter", first.event_id);
-                blocked.push(((subscriber, event), Outcome::Parked(ParkReason::Behind(first.event_id), detail)));
+                blocked.push(((subscriber, event), Setback::Parked(ParkReason::Behind(first.event_id), detail)));
             }
             None => free.push((subscriber, event)),
         }

@@ -13,8 +13,8 @@ use crate::outbox::PublishError;
 pub(crate) const QUEUED: &str =
     "it waits in the backlog of its key or its tenant, which is parked so that others can go on";
 
-/// The outcome of a delivery that ends as a dead letter, with the error text to store.
-pub(crate) enum Outcome {
+/// Why a delivery is stored to wait, with the text to store.
+pub(crate) enum Setback {
     Parked(ParkReason, String),
     Dead(DeadReason, String),
     /// The delivery's key is held. Applications match on [`DeadReason`] exhaustively, so they see this as a rejection.
@@ -28,7 +28,7 @@ pub(crate) enum Outcome {
     Queued,
 }
 
-impl Outcome {
+impl Setback {
     /// Classifies a handler's permanent error. A publish over the hop limit is parked as a loop.
     pub(super) fn of_rejection(error: &anyhow::Error) -> Self {
         let detail = text_of(error);
