@@ -74,8 +74,13 @@ impl Difference {
 
 /// Sorts differences: by the step of the replay, and within one a failure before what follows from it.
 type Rank = (usize, u8);
-/// The path of a field, its captured value and its replayed one.
-type Change = (String, Json, Json);
+
+/// A field that a replay has given another value.
+pub(crate) struct Change {
+    path: String,
+    captured: Json,
+    replayed: Json,
+}
 
 /// All differences, in causal order. `header` lists the services whose deliveries were captured.
 pub fn compare(captured: &Flow, header: Option<&Header>, replayed: &Replayed, services: &Services) -> Vec<Difference> {
@@ -87,7 +92,7 @@ pub fn compare(captured: &Flow, header: Option<&Header>, replayed: &Replayed, se
 }
 
 fn events(captured: &Flow, replayed: &Replayed) -> Vec<(Rank, Difference)> {
-    let of = |event: &StoredEvent, (field, captured, now): Change| Difference {
+    let of = |event: &StoredEvent, Change { path: field, captured, replayed: now }: Change| Difference {
         service: event.service().to_owned(),
         subscriber: event.emitter().to_owned(),
         event: event.metadata().event_type.to_string(),
@@ -106,7 +111,7 @@ fn events(captured: &Flow, replayed: &Replayed) -> Vec<(Rank, Difference)> {
     for new in &replayed.flow.events {
         let rank = (replayed.published_in.get(&new.id()).copied().unwrap_or_default(), 1);
         let difference = match captured.event(new.id()) {
-            None => Some(of(new, ("type".to_owned(), Json::Null, type_of(new)))),
+            None => Some(of(new, Change { path: "type".to_owned(), captured: Json::Null, replayed: type_of(new) })),
             // The replay knows the event's emitter even when a plain log does not.
             Some(old) => {
                 first_change((captured, old), (&replayed.flow, new), &varying).map(|(drift, change)| Difference {
@@ -126,7 +131,10 @@ fn events(captured: &Flow, replayed: &Replayed) -> Vec<(Rank, Difference)> {
             .find_map(|about| step_of(replayed, old.service(), old.emitter(), about.occurrence()));
         // Without a step its subscriber is gone, or its cause did not come either.
         let step = step.or_else(|| replayed.published_in.get(&cause?.id()).copied()).unwrap_or(usize::MAX);
-        found.push(((step, 1), of(old, ("type".to_owned(), type_of(old), Json::Null))));
+        found.push((
+            (step, 1),
+            of(old, Change { path: "type".to_owned(), captured: type_of(old), replayed: Json::Null }),
+        ));
     }
     found
 }
@@ -160,9 +168,11 @@ fn first_change(
     new: (&Flow, &StoredEvent),
     varying: &BTreeSet<String>,
 ) -> Option<(Drift, Change)> {
-    let clock = Clock::new(old.0.events.iter().map(StoredEvent::stored_at), new.1.stored_at());
-    let drift = |change: &Change| match name_of_value(old.1, change) {
-        Some(_) => clock.drift(&change.1.to_string(), &change.2.to_string()),
+    let (captured_flow, captured_event) = old;
+    let (_, replayed_event) = new;
+    let clock = Clock::new(captured_flow.events.iter().map(StoredEvent::stored_at), replayed_event.stored_at());
+    let drift = |change: &Change| match name_of_value(captured_event, change) {
+        Some(_) => clock.drift(&change.captured.to_string(), &change.replayed.to_string()),
         None => Drift::Unrelated,
     };
     let changes = stable_changes(old, new, varying).into_iter().map(|change| (drift(&change), change));
@@ -175,8 +185,9 @@ pub(crate) fn stable_changes(
     new: (&Flow, &StoredEvent),
     varying: &BTreeSet<String>,
 ) -> Vec<Change> {
+    let (_, captured_event) = old;
     let mut changes = changes(old, new, varying);
-    changes.retain(|change| name_of_value(old.1, change).is_none_or(|name| !varying.contains(&name)));
+    changes.retain(|change| name_of_value(captured_event, change).is_none_or(|name| !varying.contains(&name)));
     changes
 }
 
@@ -202,7 +213,11 @@ pub(crate) fn redrawn_values<'a>(captured: &'a Flow, replayed: &Flow) -> Vec<(&'
         let Some(new) = replayed.event(old.id()) else { continue };
         for change in changes((captured, old), (replayed, new), &varying) {
             if let Some(name) = name_of_value(old, &change).filter(|name| varying.contains(name)) {
-                redrawn.push((old, name, change.1.as_str().map_or_else(|| change.1.to_string(), str::to_owned)));
+                redrawn.push((
+                    old,
+                    name,
+                    change.captured.as_str().map_or_else(|| change.captured.to_string(), str::to_owned),
+                ));
             }
         }
     }
@@ -210,9 +225,9 @@ pub(crate) fn redrawn_values<'a>(captured: &'a Flow, replayed: &Flow) -> Vec<(&'
 }
 
 /// Names a field of the body, or the key, that has a plain value on both sides. The items of a list share one name.
-fn name_of_value(event: &StoredEvent, (path, old, new): &Change) -> Option<String> {
+fn name_of_value(event: &StoredEvent, Change { path, captured, replayed }: &Change) -> Option<String> {
     let without_indices = Vec::from_iter(path.split(['[', ']']).step_by(2)).join("[]");
-    ((path == "key" || path.starts_with("data.")) && varying::is_plain(old) && varying::is_plain(new))
+    ((path == "key" || path.starts_with("data.")) && varying::is_plain(captured) && varying::is_plain(replayed))
         .then(|| format!("{} {without_indices}", event.metadata().event_type))
 }
 
@@ -255,7 +270,8 @@ fn changes_below(path: &str, old: &Json, new: &Json) -> Vec<Change> {
             .flat_map(|index| below(format!("{path}[{index}]"), before.get(index), after.get(index)))
             .collect(),
         (Json::Number(before), Json::Number(after)) if same_number(before, after) => Vec::new(),
-        _ => Vec::from_iter((old != new).then(|| (path.to_owned(), old.clone(), new.clone()))),
+        _ if old == new => Vec::new(),
+        _ => vec![Change { path: path.to_owned(), captured: old.clone(), replayed: new.clone() }],
     }
 }
 

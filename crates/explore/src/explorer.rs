@@ -369,11 +369,12 @@ impl System for Explorer<'_> {
     type Step = Step;
 
     fn kind_of(Step { action, service }: Step) -> Kind {
-        match action {
-            Action::Fire { .. } => (service, 0),
-            Action::Input(input) => (service, 1 + 2 * input),
-            Action::Deliver { subscriber, .. } => (service, 2 + 2 * subscriber),
-        }
+        let handler = match action {
+            Action::Fire { .. } => 0,
+            Action::Input(input) => 1 + 2 * input,
+            Action::Deliver { subscriber, .. } => 2 + 2 * subscriber,
+        };
+        Kind { service, handler }
     }
 
     fn steps(&self, state: &State) -> Vec<Step> {

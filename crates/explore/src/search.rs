@@ -21,8 +21,13 @@ const DEPTH_MAX: usize = 500;
 /// A step, and the number of its outcome.
 pub(crate) type Choice<Step> = (Step, usize);
 
-/// A service, and a number that its steps share if they run the same code.
-pub(crate) type Kind = (usize, usize);
+/// What the steps that run the same code have in common.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Kind {
+    pub(crate) service: usize,
+    /// Numbers the service's handlers.
+    pub(crate) handler: usize,
+}
 
 /// Services that take steps. No path may return to a state, and no step may disable one of another service.
 pub(crate) trait System {
@@ -136,7 +141,9 @@ impl Influence {
             for (cause, enabled) in &self.direct {
                 let further = self.reached.get(enabled).cloned().unwrap_or_default();
                 let reached = self.reached.entry(*cause).or_default();
-                further.into_iter().chain([enabled.0]).for_each(|service| has_grown |= reached.insert(service));
+                for service in further.into_iter().chain([enabled.service]) {
+                    has_grown |= reached.insert(service);
+                }
             }
         }
     }
@@ -144,13 +151,14 @@ impl Influence {
     /// The sets of services to which the steps of no other service can lead, the smallest first.
     fn persistent_sets(&self, steps: &[Kind]) -> Vec<Vec<usize>> {
         let mut sets: Vec<Vec<usize>> = Vec::new();
-        for service in BTreeSet::from_iter(steps.iter().map(|(service, _)| *service)) {
+        for service in BTreeSet::from_iter(steps.iter().map(|kind| kind.service)) {
             let mut set = vec![service];
             let feeds = |kind: &Kind, set: &[usize]| {
-                !set.contains(&kind.0) && self.reached.get(kind).is_some_and(|to| set.iter().any(|it| to.contains(it)))
+                !set.contains(&kind.service)
+                    && self.reached.get(kind).is_some_and(|to| set.iter().any(|it| to.contains(it)))
             };
-            while let Some((feeder, _)) = steps.iter().find(|kind| feeds(kind, &set)) {
-                set.push(*feeder);
+            while let Some(feeder) = steps.iter().find(|kind| feeds(kind, &set)) {
+                set.push(feeder.service);
             }
             sets.push(set);
         }
@@ -181,13 +189,13 @@ impl<S: System> Search<'_, S> {
         let mut walked = visit.1.clone();
         let mut interleavings = Interleavings::default();
         for set in self.influence.persistent_sets(&Vec::from_iter(possible.iter().copied().map(S::kind_of))) {
-            let is_in_set = |step: &S::Step| set.contains(&S::kind_of(*step).0);
+            let is_in_set = |step: &S::Step| set.contains(&S::kind_of(*step).service);
             let steps = Vec::from_iter(possible.iter().copied().filter(|it| is_in_set(it) && !walked.contains(it)));
             let share = share / steps.len().max(1) as f64;
             for (step, number) in steps.into_iter().zip(0..) {
                 // A step wakes those of its own service, whose results it may change.
                 let mut asleep = walked.clone();
-                asleep.retain(|other| S::kind_of(*other).0 != S::kind_of(step).0);
+                asleep.retain(|other| S::kind_of(*other).service != S::kind_of(step).service);
                 asleep.sort_unstable();
                 let progress = (done + share * f64::from(number), share);
                 if let Some(further) = self.follow((state, &possible), step, &asleep, progress).await? {

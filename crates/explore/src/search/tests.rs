@@ -57,7 +57,7 @@ impl System for Toy {
 
     /// Rules share kinds, as the deliveries of one subscriber do.
     fn kind_of((service, rule): Step) -> Kind {
-        (service, rule % 4)
+        Kind { service, handler: rule % 4 }
     }
 
     fn steps(&self, (done, _, unusual): &State) -> Vec<Step> {

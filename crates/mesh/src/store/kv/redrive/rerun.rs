@@ -220,7 +220,7 @@ impl Member {
 }
 
 fn refused(why: &str) -> End {
-    Outcome::Refused(why.to_owned()).into()
+    LetterOutcome::Refused(why.to_owned()).into()
 }
 
 impl Reruns for KvInbox {
