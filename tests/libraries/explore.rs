@@ -144,7 +144,7 @@ async fn an_order_that_hangs_is_found_by_those_that_do_not() {
     let report = project.json(1, SHORT).await;
     assert_eq!(checks(&report, "failed"), ["stalls"]);
     let flow = &report["flows"][0];
-    assert_eq!(flow["problems"][1], "another order with the same requests and call results goes on to EnvReady");
+    assert_eq!(flow["problems"][1], "another interleaving with the same requests and call results goes on to EnvReady");
     // The request, two deliveries to the cloud and three to the saga.
     assert_eq!(flow["timeline"].as_array().unwrap().len(), 6, "{flow:#}");
 }
@@ -159,7 +159,7 @@ async fn undos_in_the_wrong_sequence_break_a_stated_rule() {
     assert!(printed.find("publishes QuotaReleased") < printed.find("publishes VmDeleted"), "{printed}");
 }
 
-/// The write on another connection sets only a time, which no comparison of two orders counts.
+/// The write on another connection sets only a time, which no comparison of two interleavings counts.
 #[tokio::test]
 async fn a_write_that_outlives_a_rollback_fails_unless_its_column_is_waived() {
     let project = planted("connection").await;

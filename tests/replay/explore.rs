@@ -1,4 +1,4 @@
-//! `explore` runs every order of the shop's flows, and finds the bugs that only some orders show.
+//! `explore` runs every interleaving of the shop's flows, and finds the bugs that only some interleavings show.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -125,7 +125,7 @@ async fn only_the_orders_that_the_key_order_of_a_service_allows_are_tried() {
     project
         .expect(0, &["explore", &flow("cancelled_in_flight"), "--strict"])
         .await
-        .assert_printed("  not tried: the orders that mesh.key_order rules out in payments\n");
+        .assert_printed("  not tried: the interleavings that mesh.key_order rules out in payments\n");
 }
 
 #[tokio::test]

@@ -98,7 +98,7 @@ pub(crate) fn lines(file: &str, kind: &str) -> Vec<Value> {
     all.lines().map(|line| serde_json::from_str::<Value>(line).unwrap()).filter(|line| line["kind"] == kind).collect()
 }
 
-/// Explores a capture with a build that is wrong in some orders only. Checks the shortest of those.
+/// Explores a capture with a build that is wrong in some interleavings only. Checks the shortest of those.
 pub(crate) async fn finds(project: &Project, capture: &str, problem: &str, steps: usize) -> Value {
     let found = project.json(1, &["explore", &flow(capture)]).await["flows"][0].take();
     assert!(found["problems"].as_array().unwrap().contains(&json!(problem)), "{found:#}");

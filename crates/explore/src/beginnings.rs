@@ -1,7 +1,7 @@
 //! The states from which a captured flow is tried. No I/O.
 //!
 //! A capture has the rows that its handlers read, but as they were at the time of the capture. And a flow may rely on other flows:
-//! a refund on an earlier sale, or a waiting list on an order that was refused meanwhile. So where no order goes as the capture did,
+//! a refund on an earlier sale, or a waiting list on an order that was refused meanwhile. So where no interleaving goes as the capture did,
 //! the other flows of its file are brought in.
 
 use capture::state::Sections;

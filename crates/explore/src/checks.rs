@@ -53,7 +53,7 @@ pub(crate) struct Checks {
     pub(crate) not_run: Vec<String>,
 }
 
-/// Whether an order has undone all that it did.
+/// Whether an interleaving has undone all that it did.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Undone {
     No,
@@ -225,7 +225,7 @@ impl Checks {
         names.into_iter().filter_map(problem).collect()
     }
 
-    /// Whether every flow of an order has ended, and every effect has its undo.
+    /// Whether every flow of an interleaving has ended, and every effect has its undo.
     pub(crate) fn undone(&self, flow: &Flow, trial: &Trial<'_>) -> Undone {
         let names = BTreeSet::from_iter(flow.events.iter().map(|event| Named::of(event).name));
         let effects = Vec::from_iter(self.roles.effects.iter().filter(|(effect, _)| names.contains(*effect)));
@@ -257,7 +257,7 @@ impl Checks {
         }
     }
 
-    /// The keys of the events that begin the flows of an order.
+    /// The keys of the events that begin the flows of an interleaving.
     pub(crate) fn flow_keys(&self, flow: &Flow) -> Vec<String> {
         let events = flow.events.iter().map(Named::of).enumerate();
         let entries = events.filter(|(index, event)| *index == 0 || self.roles.entries.contains(&event.name));

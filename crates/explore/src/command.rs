@@ -138,7 +138,7 @@ impl<'a> Command<'a> {
         let builds = self.services.iter().filter_map(|(name, it)| Some((name.clone(), it.as_ref()?.build.clone())));
         let mut header = Header {
             time: clock::now(),
-            selection: "an order that fails".to_owned(),
+            selection: "an interleaving that fails".to_owned(),
             builds: builds.collect(),
             pseudonyms: source.header.iter().flat_map(|header| header.pseudonyms.clone()).collect(),
             gaps: Vec::new(),

@@ -14,7 +14,7 @@ use crate::explorer::{End, Reached, Standstills};
 use crate::runner::Runner;
 use crate::settings::FILE;
 
-const NO_WHOLE_ORDER: &str = "no order ran to its end";
+const NO_WHOLE_ORDER: &str = "no interleaving ran to its end";
 const NO_KIND: &str = "a flow has no event that is marked `entry`, or none that is marked `end`";
 
 /// The checks that look at standstills.
@@ -22,7 +22,7 @@ pub(crate) fn of_standstills(standstills: &Standstills, reached: &Reached, roles
     let reason = match &standstills.ended_by {
         Some(limit) => format!("{limit} ended the search for standstills; raise --budget, or explore a smaller flow"),
         None if standstills.nodes.is_empty() => format!(
-            "no order got to a point at which every event is handled; fix the step that fails, or list the missing result \
+            "no interleaving got to a point at which every event is handled; fix the step that fails, or list the missing result \
              under `calls` in {FILE}"
         ),
         None => return,
@@ -39,12 +39,12 @@ pub(crate) fn of_ends(ends: &[End], orders: u64, reached: &Reached, coverage: &m
     coverage.made_if(Check::RestoredRows, ends.iter().any(|end| end.undone != Undone::No));
     if ends.is_empty() {
         for check in [Check::SameRows, Check::RestoredRows] {
-            coverage.skipped(check, "no order ran to its end without a failure");
+            coverage.skipped(check, "no interleaving ran to its end without a failure");
         }
     }
 }
 
-/// The checks of each step, and those at the end of each order.
+/// The checks of each step, and those at the end of each interleaving.
 pub(crate) fn of_flow(flow: &Flow, checks: &Checks, runner: &Runner, reached: &Reached, coverage: &mut Coverage) {
     reached.failed_checks.iter().for_each(|check| coverage.found(*check, true));
     coverage.made_if(Check::Handlers, runner.steps_run > 0);
@@ -138,7 +138,7 @@ pub(crate) fn of_early_end(limit: &str, roles: &Graph, coverage: &mut Coverage) 
     }
 }
 
-/// The project's rules of sequence. `flows` has the events that the orders of each flow have published.
+/// The project's rules of sequence. `flows` has the events that the interleavings of each flow have published.
 pub(crate) fn of_rules(rules: &Reactions, flows: &[&BTreeSet<String>], coverage: &mut Coverage) {
     for (first, later) in rules.iter().flat_map(|(first, all)| all.iter().map(move |later| (first, later))) {
         if flows.iter().any(|events| events.contains(first) && events.contains(later)) {

@@ -99,7 +99,7 @@ pub(crate) struct Explorer<'a> {
     silent: BTreeMap<(usize, Step), Transition>,
     mode: Mode,
     verdicts: HashMap<State, Verdict>,
-    /// The ends of the orders that have passed the checks, for the comparison of their rows.
+    /// The ends of the interleavings that have passed the checks, for the comparison of their rows.
     ends: Vec<End>,
     values: Values,
     tables: Tables,
@@ -151,7 +151,7 @@ impl<'a> Explorer<'a> {
         State { services, pending: Vec::new(), order: StreamOrder::default(), dependencies: Dependencies::default() }
     }
 
-    /// The services in which `mesh.key_order` has ruled out an order.
+    /// The services in which `mesh.key_order` has ruled out an interleaving.
     pub(crate) fn narrowed(&self) -> BTreeSet<String> {
         self.executor.steps.narrowed()
     }

@@ -19,7 +19,7 @@ pub(crate) struct Finding {
     #[serde(flatten)]
     pub(crate) rows: Option<TableDifferences>,
     pub(crate) timelines: Vec<Timeline>,
-    /// The order that shows it, to save as a capture.
+    /// The interleaving that shows it, to save as a capture.
     #[serde(skip)]
     pub(crate) trace: Trace,
 }

@@ -61,7 +61,7 @@ struct Counterexample {
     is_stall: bool,
 }
 
-/// The parts of the capture that no order has.
+/// The parts of the capture that no interleaving has.
 #[derive(Default)]
 struct Missed {
     /// Its terminal event.
@@ -71,7 +71,7 @@ struct Missed {
 }
 
 impl Exploration<'_> {
-    /// Explores the flow of this number in a file, from the first [beginning](beginnings) on which some order goes as the capture did.
+    /// Explores the flow of this number in a file, from the first [beginning](beginnings) on which some interleaving goes as the capture did.
     pub(crate) async fn explore(&mut self, file: &[Flow], number: usize) -> anyhow::Result<Explored> {
         let flow = &file[number];
         let mut best = self.explore_on(flow, &Snapshots::new()).await?;
@@ -214,7 +214,7 @@ impl Exploration<'_> {
         }))
     }
 
-    /// The order of a finding as a capture, with the ids of production.
+    /// The interleaving of a finding as a capture, with the ids of production.
     async fn capture_of(&mut self, flow: &Flow, start: &Snapshots, trace: &Trace) -> anyhow::Result<Option<Flow>> {
         let limits = Limits { budget: u64::MAX, rounds: usize::MAX };
         let mut explorer = Explorer::new(self.runner, self.checks, (flow, start), limits, Ids::Derived);
@@ -234,8 +234,9 @@ impl Exploration<'_> {
             found.coverage.found(Check::Capture, true);
         } else if !missed.others.is_empty() {
             let missing = missed.others.join(", ");
-            let reason =
-                format!("no order has {missing}; capture the flows that this needs into the same file, or --load rows");
+            let reason = format!(
+                "no interleaving has {missing}; capture the flows that this needs into the same file, or --load rows"
+            );
             found.coverage.skipped(Check::Capture, reason);
         }
     }
@@ -245,7 +246,7 @@ impl Exploration<'_> {
         let (mut problems, timeline) =
             found.failure.take().map(|it| (it.problems, it.interleaving.timeline)).unwrap_or_default();
         let missed_ending = missed.ending.filter(|_| found.ended_by.is_none());
-        problems.extend(missed_ending.map(|end| format!("no order ends with {end}, as the captured flow did")));
+        problems.extend(missed_ending.map(|end| format!("no interleaving ends with {end}, as the captured flow did")));
         let endings = found.reached.endings.iter().cloned().zip(found.interleavings.by_ending.iter().copied());
         let mut endings = Vec::from_iter(endings.map(|(ending, orders)| Ending { ending, orders }));
         endings.retain(|it| it.orders > 0);

@@ -73,7 +73,7 @@ pub struct Explore {
     /// Stop a flow's search once this many steps have run
     #[arg(long, value_name = "STEPS", default_value_t = 20_000, value_parser = clap::value_parser!(u64).range(1..))]
     budget: u64,
-    /// How often scheduled events of one type and key fire in an order, which bounds a recurring flow
+    /// How often scheduled events of one type and key fire in an interleaving, which bounds a recurring flow
     #[arg(long, value_name = "N", default_value_t = 1)]
     rounds: usize,
     /// Run this SQL in a service's database before the demo requests, and before a flow is explored; may be repeated

@@ -35,7 +35,7 @@ pub(crate) struct Report {
     pub(crate) flows: Vec<FlowReport>,
     /// With `--races`.
     pub(crate) races: Option<Races>,
-    /// The subscribers that ran in no order of any flow, as `<service>/<name>`.
+    /// The subscribers that ran in no interleaving of any flow, as `<service>/<name>`.
     pub(crate) subscribers_not_reached: BTreeSet<String>,
     /// The declared events that none published, as `<domain>.<event>`.
     pub(crate) events_not_reached: BTreeSet<String>,
@@ -61,10 +61,10 @@ pub(crate) struct FlowReport {
     pub(crate) orders: u64,
     pub(crate) failed_orders: u64,
     pub(crate) endings: Vec<Ending>,
-    /// The services in which `mesh.key_order` has ruled out orders.
+    /// The services in which `mesh.key_order` has ruled out interleavings.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) narrowed_by_key_order: BTreeSet<String>,
-    /// For each subscriber with an outside call, what stays open in some order while that keeps failing.
+    /// For each subscriber with an outside call, what stays open in some interleaving while that keeps failing.
     pub(crate) left_open: BTreeMap<String, BTreeSet<String>>,
     /// For each such subscriber, the scheduled events that then wait behind it, in a flow that has not ended.
     pub(crate) blocked_deadlines: BTreeMap<String, BTreeSet<String>>,
@@ -76,7 +76,7 @@ pub(crate) struct FlowReport {
     pub(crate) cut_short: BTreeSet<String>,
     /// The checks that were skipped in this flow, wholly or in part.
     pub(crate) skipped_checks: Vec<Check>,
-    /// The columns that differ between orders, and were not compared because they only count or are random.
+    /// The columns that differ between interleavings, and were not compared because they only count or are random.
     pub(crate) ignored_columns: BTreeSet<String>,
     /// The publishers that did not run. Their captured events came in every interleaving, which they might have refused.
     pub(crate) not_redone: BTreeSet<String>,
@@ -98,7 +98,7 @@ impl FlowReport {
         !self.problems.is_empty() || self.findings.iter().any(|finding| finding.fails)
     }
 
-    /// Why its orders are not all.
+    /// Why its interleavings are not all.
     pub(crate) fn gaps(&self) -> Vec<String> {
         self.ended_by.iter().map(|limit| format!("{limit} ended the search")).chain(self.cut_short.clone()).collect()
     }
@@ -135,8 +135,8 @@ impl fmt::Display for Report {
         let ignored = BTreeSet::from_iter(self.flows.iter().flat_map(|flow| &flow.ignored_columns));
         let lists = [
             ("columns that were not compared, as they only count or are random", Vec::from_iter(ignored)),
-            ("subscribers that no order reached", Vec::from_iter(&self.subscribers_not_reached)),
-            ("declared events that no order reached", Vec::from_iter(&self.events_not_reached)),
+            ("subscribers that no interleaving reached", Vec::from_iter(&self.subscribers_not_reached)),
+            ("declared events that no interleaving reached", Vec::from_iter(&self.events_not_reached)),
             ("left out, for lack of a database or of the runtime", Vec::from_iter(&self.left_out)),
             ("queries", Vec::from_iter(&self.checks)),
             ("not run, as they do not end in .sql", Vec::from_iter(&self.not_run)),
@@ -166,7 +166,7 @@ impl fmt::Display for FlowReport {
         let is_only_ending = self.failed_orders == 0 && !self.problems.is_empty();
         let failed =
             if is_only_ending { "the captured ending is out of reach".to_owned() } else { format!("failed: {failed}") };
-        writeln!(f, "  distinct orders: {orders}, {}; {failed}; steps run: {steps}", extent(&gaps))?;
+        writeln!(f, "  distinct interleavings: {orders}, {}; {failed}; steps run: {steps}", extent(&gaps))?;
         let width = orders.to_string().len();
         for Ending { ending, orders } in &self.endings {
             writeln!(f, "    {:>width$}  {}", HumanCount(*orders).to_string(), Escaped(ending))?;
@@ -174,7 +174,7 @@ impl fmt::Display for FlowReport {
         if !self.narrowed_by_key_order.is_empty() {
             let setting = protocol::nats::KEY_ORDER;
             let services = joined(&self.narrowed_by_key_order, ", ");
-            writeln!(f, "  not tried: the orders that {setting} rules out in {services}")?;
+            writeln!(f, "  not tried: the interleavings that {setting} rules out in {services}")?;
         }
         gaps.iter().try_for_each(|why| writeln!(f, "  cut short: {}", Escaped(why)))?;
         if !self.skipped_checks.is_empty() {
@@ -193,7 +193,7 @@ impl fmt::Display for FlowReport {
         if !self.timeline.is_empty() {
             writeln!(
                 f,
-                "\n  an order that fails, for the key {}:\n{}",
+                "\n  an interleaving that fails, for the key {}:\n{}",
                 Escaped(&self.key),
                 self.numbered("  ", &self.timeline)
             )?;

@@ -1,4 +1,4 @@
-//! Compares the rows that different orders leave, with no SQL from the user.
+//! Compares the rows that different interleavings leave, with no SQL from the user.
 //!
 //! [`tables`] reads them, [`values`] and [`times`] remove what differs between any two runs, and [`rising`] finds the numbers that
 //! only count. The sandbox's comparer says which rows are unequal, and [`compare`] pairs those by the keys in their [`Layout`].

@@ -1,4 +1,4 @@
-//! One order of a flow's steps, reduced to what the checks of stalls and of scheduled events look at. No I/O.
+//! One interleaving of a flow's steps, reduced to what the checks of stalls and of scheduled events look at. No I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -22,7 +22,7 @@ pub(crate) struct Pending<'a> {
 impl<'a> Pending<'a> {
     /// The event that has ended the wait which this scheduled event limits.
     ///
-    /// `declared` are the events that `explore.json` lists for it. `gives_up` says whether it leads to a setback in some order, and
+    /// `declared` are the events that `explore.json` lists for it. `gives_up` says whether it leads to a setback in some interleaving, and
     /// `is_healthy` whether the flow may stand still here.
     pub(crate) fn end_of_wait(&self, declared: Option<&Names>, gives_up: bool, is_healthy: bool) -> Option<&'a Named> {
         if let Some(end) = declared.and_then(|events| self.declared_end(events)) {
@@ -50,7 +50,7 @@ impl<'a> Pending<'a> {
 
     /// The last event that may have ended its wait, where nothing shows whether it has.
     ///
-    /// `cancelled_by` are the events with which its service cancels it in other orders. Unless it `may_be_deadline` or a request has
+    /// `cancelled_by` are the events with which its service cancels it in other interleavings. Unless it `may_be_deadline` or a request has
     /// come since, it is a timer that the flow waits for.
     pub(crate) fn possible_end(&self, cancelled_by: Option<&Names>, may_be_deadline: bool) -> Option<&'a Named> {
         let (scheduled_at, since) = self.progress()?;
@@ -92,7 +92,7 @@ impl<'a> Pending<'a> {
         last.filter(|_| is_limit_of_wait && !self.roles.has_way_ahead(&reached))
     }
 
-    /// The event that should have stopped this recurring event. `stopping_inputs` are the requests that stop it in some order.
+    /// The event that should have stopped this recurring event. `stopping_inputs` are the requests that stop it in some interleaving.
     pub(crate) fn stop(&self, stopping_inputs: &BTreeSet<usize>) -> Option<&'a Named> {
         let moves = &self.run.moves;
         let begun_at = moves.iter().position(|step| step.scheduled.contains(&self.waiting.event))?;

@@ -182,7 +182,7 @@ impl<S: System> Search<'_, S> {
         } else if self.visited.len() >= STATES_MAX {
             self.found.ended_by = Some(format!("the limit of {STATES_MAX} states"));
         } else if self.path.len() >= DEPTH_MAX {
-            self.found.ended_by = Some(format!("the limit of {DEPTH_MAX} steps in one order"));
+            self.found.ended_by = Some(format!("the limit of {DEPTH_MAX} steps in one interleaving"));
         }
         (self.progress)(done);
         let state = &visit.0;

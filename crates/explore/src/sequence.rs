@@ -47,7 +47,7 @@ impl Dependencies {
         }
     }
 
-    /// The first broken rule among the events of a whole order.
+    /// The first broken rule among the events of a whole interleaving.
     ///
     /// If a key has both events, they are compared within that key. Where they occur several times, as in the rounds of a recurring
     /// flow, the n-th of one comes before the n-th of the other. An event whose counterpart never comes breaks no rule.

@@ -2,7 +2,7 @@
 //!
 //! A deadline or a cancellation ends a stalled flow cleanly, which hides a join that never fires. So each *standstill* is judged: a
 //! point at which every event is handled, and only a request or a scheduled event can still come. The roles of the events say much
-//! about it. Where they say nothing, another order with the same requests and call results may get further.
+//! about it. Where they say nothing, another interleaving with the same requests and call results may get further.
 
 use std::collections::BTreeSet;
 
@@ -178,15 +178,15 @@ pub(crate) fn depends_on_absent_service(catalogue: &Catalogue, running: &Service
     absent.flat_map(|entry| &entry.reactions).any(|it| !it.emits.is_empty() && published.contains(it.on.as_str()))
 }
 
-/// The evidence of another order that a standstill is a stall.
+/// The evidence of another interleaving that a standstill is a stall.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Overtaken {
-    /// Whether the other order got to a point that the flow is plainly meant to reach.
+    /// Whether the other interleaving got to a point that the flow is plainly meant to reach.
     pub(crate) is_certain: bool,
     pub(crate) problem: String,
 }
 
-/// Compares a standstill with one of another order. If that had the same requests and call results, has all the events of this one,
+/// Compares a standstill with one of another interleaving. If that had the same requests and call results, has all the events of this one,
 /// and has more, this one has probably missed something.
 pub(crate) fn overtaken(
     roles: &Graph,
@@ -218,7 +218,7 @@ pub(crate) fn overtaken(
     let has_cancelled_deadline = run.waiting.iter().any(|waiting| !other.is_waiting_for(&waiting.event.name));
     let has_arrived = matches!(its_reading, Reading::Ended | Reading::Rests) || has_cancelled_deadline;
     let is_certain = renewal.is_some() || has_arrived && *reading != Reading::AwaitsOthers;
-    let problem = format!("another order with the same requests and call results goes on to {}", last.shown());
+    let problem = format!("another interleaving with the same requests and call results goes on to {}", last.shown());
     (is_certain || is_beginning_of(run, other)).then_some(Overtaken { is_certain, problem })
 }
 

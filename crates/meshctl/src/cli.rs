@@ -70,7 +70,7 @@ enum Verb {
     /// Replay captured flows in a private sandbox, and show the first difference
     #[command(after_help = crate::commands::replay::EXIT_CODES)]
     Replay(Replay),
-    /// Run every distinct order of a flow's steps on the real handlers, and race flows against each other
+    /// Run every distinct interleaving of a flow's steps on the real handlers, and race flows against each other
     #[command(after_help = explore::AFTER_HELP)]
     Explore(Explore),
     /// Draw the graph of events, publishers and subscribers

@@ -1,4 +1,4 @@
-//! Reads which columns of a service's own tables identify a row, and which hold nothing that orders must agree on.
+//! Reads which columns of a service's own tables identify a row, and which hold nothing that interleavings must agree on.
 
 use sandbox::rows::Row;
 use sqlx::PgConnection;

@@ -51,7 +51,7 @@ impl Explorer<'_> {
         Ok(())
     }
 
-    /// Runs each step of an order that writes the table a second time, on the same rows. What then differs is random.
+    /// Runs each step of an interleaving that writes the table a second time, on the same rows. What then differs is random.
     pub(super) async fn find_random_columns(&mut self, table: &Table, halt: &Halt) -> anyhow::Result<()> {
         for (from, step, outcome) in self.writes(halt, table) {
             if !self.columns.repeated.insert((table.name.clone(), from, outcome.to)) {
@@ -65,7 +65,7 @@ impl Explorer<'_> {
         Ok(())
     }
 
-    /// Why a difference between these orders may be harmless. None if it counts.
+    /// Why a difference between these interleavings may be harmless. None if it counts.
     pub(super) async fn why_harmless(
         &mut self,
         table: &Table,
@@ -95,9 +95,9 @@ impl Explorer<'_> {
         self.checks.compared.iter().any(|declared| is_within(&place, declared))
     }
 
-    /// Whether a high value of a column keeps an order from its effect. The column then says how much is held.
+    /// Whether a high value of a column keeps an interleaving from its effect. The column then says how much is held.
     ///
-    /// Returns None if no step of the order both writes the table and has an effect.
+    /// Returns None if no step of the interleaving both writes the table and has an effect.
     async fn has_limit(&mut self, table: &Table, column: &str, halt: &Halt) -> anyhow::Result<Option<bool>> {
         let mut steps = self.course(halt);
         steps.retain(|step| step.task.service == table.service_name);

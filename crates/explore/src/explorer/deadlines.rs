@@ -227,7 +227,7 @@ impl Explorer<'_> {
         self.effect_of(halt, fired_at).await
     }
 
-    /// Holds a deadline back until all else is handled, even against `mesh.key_order`. That order is never reported.
+    /// Holds a deadline back until all else is handled, even against `mesh.key_order`. That interleaving is never reported.
     async fn acts_when_delivered_last(&mut self, mut halt: Halt, fired_at: usize) -> anyhow::Result<bool> {
         let (_, held) = self.consequences(&halt, fired_at);
         let is_other = |step: &Step| !held.contains(step);

@@ -21,7 +21,7 @@ use crate::steps::{Action, Step};
 enum Fate {
     /// It was refused, or has counted.
     Safe,
-    /// An order that fails, with its problems.
+    /// An interleaving that fails, with its problems.
     Failed(Halt, Vec<String>),
     /// It had no effect, which may be meant.
     Doubtful(Box<Finding>),
@@ -102,7 +102,7 @@ impl Explorer<'_> {
             return Ok(Fate::Failed(early.halt, vec![loss, remedy]));
         }
         let problem = format!("cannot tell whether this is meant: {loss}");
-        let remedy = format!("{remedy}; with {} this order fails", line(&[]));
+        let remedy = format!("{remedy}; with {} this interleaving fails", line(&[]));
         let finding = self.finding_at(Check::Stalls, problem, remedy, &early.halt);
         Ok(Fate::Doubtful(Box::new(Finding { is_certain: false, ..finding })))
     }

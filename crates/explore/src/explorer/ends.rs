@@ -46,19 +46,19 @@ pub(crate) struct Reached {
     pub(crate) reactions: Reactions,
     /// The tables that were written, each with its service.
     pub(crate) tables: BTreeSet<(String, String)>,
-    /// Whether some order ran to its end, with nothing scheduled and no call failing.
+    /// Whether some interleaving ran to its end, with nothing scheduled and no call failing.
     pub(crate) has_whole_order: bool,
-    /// The checks that some order has failed.
+    /// The checks that some interleaving has failed.
     pub(crate) failed_checks: BTreeSet<Check>,
-    /// The undos that had the key of none of their effects, each with the first such order.
+    /// The undos that had the key of none of their effects, each with the first such interleaving.
     unpaired_undos: BTreeMap<String, Halt>,
-    /// Whether some order had more than one flow.
+    /// Whether some interleaving had more than one flow.
     pub(crate) has_several_flows: bool,
-    /// In how many ways the orders differ in their requests, call results and events.
+    /// In how many ways the interleavings differ in their requests, call results and events.
     pub(crate) distinct_outcomes: u64,
 }
 
-/// The end of an order that has passed the checks.
+/// The end of an interleaving that has passed the checks.
 pub(crate) struct End {
     pub(crate) halt: Halt,
     pub(crate) undone: Undone,
@@ -196,7 +196,7 @@ impl Explorer<'_> {
         self.reached.unpaired_undos.iter().map(finding).collect()
     }
 
-    /// The ends of the orders that have passed the checks, the shortest first.
+    /// The ends of the interleavings that have passed the checks, the shortest first.
     pub(crate) fn take_ends(&mut self) -> Vec<End> {
         let mut ends = std::mem::take(&mut self.ends);
         ends.sort_by_key(|end| end.halt.path.len());

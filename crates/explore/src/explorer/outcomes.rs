@@ -22,7 +22,7 @@ use crate::steps::{Action, Step};
 type Taken = (usize, Step, Rc<Outcome>);
 
 impl Explorer<'_> {
-    /// Finds the tables in which two orders with the same requests, call results and events leave different rows.
+    /// Finds the tables in which two interleavings with the same requests, call results and events leave different rows.
     pub(crate) async fn compare_ends(&mut self, ends: &[End]) -> anyhow::Result<Vec<Finding>> {
         let mut groups = BTreeMap::<Vec<String>, Vec<&Halt>>::new();
         let mut texts = HashMap::new();
@@ -45,8 +45,10 @@ impl Explorer<'_> {
                 let differences =
                     self.differences(Check::SameRows, &table, &[table.service, one, other], pair, between).await?;
                 if !differences.is_empty() {
-                    let problem =
-                        format!("two orders publish the same events, and leave different rows in {}", table.name);
+                    let problem = format!(
+                        "two interleavings publish the same events, and leave different rows in {}",
+                        table.name
+                    );
                     findings.push(self.finding(Check::SameRows, problem, &table, differences, pair));
                     break;
                 }
@@ -108,7 +110,7 @@ impl Explorer<'_> {
         tables.flat_map(|(table, columns)| columns.iter().map(move |column| format!("{table}.{column}"))).collect()
     }
 
-    /// Equal for orders that had the same requests and call results, and have published and scheduled the same events. The numbers and
+    /// Equal for interleavings that had the same requests and call results, and have published and scheduled the same events. The numbers and
     /// dates in events do not count, because a wrong amount is often in an event as well as in a row.
     fn signature(&self, halt: &Halt, texts: &mut HashMap<usize, String>) -> Vec<String> {
         let mut events = Vec::from_iter(self.scheduled(&halt.state).map(|(_, event)| event));
@@ -203,7 +205,7 @@ impl Explorer<'_> {
         self.states[halt.state.services[service]].content
     }
 
-    /// The steps of an order that write a table.
+    /// The steps of an interleaving that write a table.
     pub(super) fn writes(&self, halt: &Halt, table: &Table) -> Vec<Taken> {
         // The first content of a service has the service's number.
         let mut content = table.service;
@@ -228,9 +230,9 @@ impl Explorer<'_> {
         halts: &[&Halt],
     ) -> Finding {
         let name = &table.service_name;
-        let sides = if halts.len() == 1 { ["before", "after"] } else { ["one order", "the other"] };
+        let sides = if halts.len() == 1 { ["before", "after"] } else { ["one interleaving", "the other"] };
         let rows = TableDifferences { table: table.name.clone(), sides, differences };
-        let titles = if halts.len() == 1 { &["the order"][..] } else { &rows.sides };
+        let titles = if halts.len() == 1 { &["the interleaving"][..] } else { &rows.sides };
         let timeline = |(halt, title): (&&Halt, &&str)| {
             let mut steps = self.interleaving(&halt.path).timeline;
             steps.retain(|line| line.service == *name);

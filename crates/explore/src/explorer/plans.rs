@@ -1,4 +1,4 @@
-//! Picks the steps and the whole orders of an explored flow that are worth racing. No I/O.
+//! Picks the steps and the whole interleavings of an explored flow that are worth racing. No I/O.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::rc::Rc;
@@ -31,7 +31,7 @@ pub(crate) struct Plans {
     /// One for each key and [behaviour](Plan::behaviour).
     pub(crate) steps: Vec<Plan>,
     pub(crate) concurrent: Vec<Concurrent>,
-    /// Orders that end where every event is handled. Together they have each behaviour that writes.
+    /// Interleavings that end where every event is handled. Together they have each behaviour that writes.
     pub(crate) courses: Vec<Vec<Planned>>,
     /// The fields that the contracts declare as keys.
     pub(crate) key_fields: BTreeSet<String>,
@@ -77,7 +77,7 @@ impl<'a> Graph<'a> {
         self.0.get(&state).map(Vec::as_slice).unwrap_or_default()
     }
 
-    /// Whether one order can have both steps. Steps that exclude each other belong to different orders, and never meet.
+    /// Whether one interleaving can have both steps. Steps that exclude each other belong to different interleavings, and never meet.
     fn can_both_happen(&self, one: &Edge<'_>, other: &Edge<'_>) -> bool {
         let other_can_follow = self.leaving(one.to).iter().any(|next| next.step == other.step);
         let one_can_follow = self.leaving(other.to).iter().any(|next| next.step == one.step);

@@ -1,4 +1,4 @@
-//! Takes chosen steps from a point of the search, for the checks that try one particular order.
+//! Takes chosen steps from a point of the search, for the checks that try one particular interleaving.
 
 use super::{Explorer, Halt};
 use crate::search::{Choice, System, Taken};

@@ -1,6 +1,6 @@
 //! Walks the orders in which the world is patient: a request or a scheduled event comes only once every event is handled.
 //!
-//! These orders are a small part of all, and their steps are shared with the full search. Their standstills show where a flow stalls,
+//! These interleavings are a small part of all, and their steps are shared with the full search. Their standstills show where a flow stalls,
 //! and what a deadline or a renewal does to a flow that is at rest.
 
 use std::collections::{HashSet, VecDeque};
@@ -67,7 +67,7 @@ impl Explorer<'_> {
         Ok(found)
     }
 
-    /// Takes a request or a scheduled event, and then all deliveries, in every order.
+    /// Takes a request or a scheduled event, and then all deliveries, in every interleaving.
     async fn settle_after(&mut self, from: &Halt, step: Step) -> anyhow::Result<Settled> {
         let state = match self.take(&from.state, step).await? {
             Taken::Stopped(limit) => return Ok(Settled::Stopped(limit.to_owned())),

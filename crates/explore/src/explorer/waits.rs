@@ -16,9 +16,9 @@ const MARK_REST: &str = "if it waits there for someone outside, mark the event t
 /// The stalls that the standstills of a flow show.
 #[derive(Default)]
 pub(crate) struct Stalls {
-    /// The shortest order that certainly stalls, with its problems.
+    /// The shortest interleaving that certainly stalls, with its problems.
     pub(crate) failure: Option<(Halt, Vec<String>)>,
-    /// The shortest order that probably does.
+    /// The shortest interleaving that probably does.
     pub(crate) suspicion: Option<Finding>,
     /// For each standstill, whether the flow may stand still there, as far as is known.
     pub(super) is_healthy: Vec<bool>,
@@ -69,7 +69,8 @@ impl Explorer<'_> {
         coverage.made_if(Check::Stalls, !read.is_empty());
         let shortest = suspicions.into_iter().min_by_key(|(point, _)| point.halt.path.len());
         stalls.suspicion = shortest.filter(|_| stalls.failure.is_none()).map(|(point, problem)| {
-            let reason = format!("the roles of the events do not settle whether one order has stalled; {MARK_REST}");
+            let reason =
+                format!("the roles of the events do not settle whether one interleaving has stalled; {MARK_REST}");
             coverage.skipped(Check::Stalls, reason);
             self.finding_at(Check::Stalls, problem, MARK_REST.to_owned(), &point.halt)
         });
@@ -129,7 +130,7 @@ impl Explorer<'_> {
     }
 
     pub(super) fn finding_at(&self, check: Check, problem: String, remedy: String, halt: &Halt) -> Finding {
-        let timeline = Timeline { title: "the order".to_owned(), steps: self.interleaving(&halt.path).timeline };
+        let timeline = Timeline { title: "the interleaving".to_owned(), steps: self.interleaving(&halt.path).timeline };
         let trace = self.trace(&halt.path);
         Finding { check, problem, remedy, is_certain: true, fails: false, rows: None, timelines: vec![timeline], trace }
     }

@@ -44,7 +44,7 @@ struct Unequal<'r> {
 }
 
 impl Comparison<'_> {
-    /// All differences between the rows that two orders have left. `start` has the rows on which both began.
+    /// All differences between the rows that two interleavings have left. `start` has the rows on which both began.
     pub(crate) fn between(&self, start: &[Row], first: &[Row], second: &[Row]) -> Vec<Difference> {
         let first = self.without_new_numbers(start, first);
         let second = self.without_new_numbers(start, second);
@@ -147,7 +147,7 @@ impl Comparison<'_> {
         columns.into_iter().filter(|column| first.get(column) != second.get(column)).map(difference).collect()
     }
 
-    /// Hides the numbers of the rows that an order has inserted, which only tell in which sequence it did so.
+    /// Hides the numbers of the rows that an interleaving has inserted, which only tell in which sequence it did so.
     fn without_new_numbers(&self, start: &[Row], rows: &[Row]) -> Vec<Row> {
         let old_keys = BTreeSet::from_iter(start.iter().filter_map(|row| self.layout.key_of(row)));
         let mut rows = rows.to_vec();

@@ -29,7 +29,7 @@ type Columns = BTreeMap<String, BTreeSet<String>>;
 pub(crate) struct Tables {
     /// The rows of each content of a table, by the table and the text of that content.
     rows: HashMap<(String, Rc<str>), Rc<[Row]>>,
-    /// The columns that were seen to hold a time from the clock. Another order may leave them null, or as they were.
+    /// The columns that were seen to hold a time from the clock. Another interleaving may leave them null, or as they were.
     clocks: Columns,
     /// The columns that have turned out to be versions or random.
     pub(crate) ignored: Columns,

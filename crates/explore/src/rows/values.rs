@@ -1,6 +1,6 @@
-//! Turns JSON into texts that are equal for two orders unless they differ in substance. No I/O.
+//! Turns JSON into texts that are equal for two interleavings unless they differ in substance. No I/O.
 //!
-//! Times from the clock, generated ids and the order of an array's items differ between two sound orders, so they are left out.
+//! Times from the clock, generated ids and the order of an array's items differ between two sound interleavings, so they are left out.
 
 use std::collections::HashSet;
 

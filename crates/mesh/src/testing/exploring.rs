@@ -4,7 +4,7 @@ use std::process::Command;
 
 use anyhow::Context;
 
-/// Runs every order of the steps of some flows on all services of the project, as `meshctl explore` does with these arguments.
+/// Runs every interleaving of the steps of some flows on all services of the project, as `meshctl explore` does with these arguments.
 /// Without a file it explores the demo requests.
 ///
 /// It builds the services. `meshctl` comes from the variable `MESHCTL`, or else from the `PATH`.

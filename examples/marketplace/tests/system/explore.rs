@@ -109,7 +109,7 @@ async fn a_join_that_never_fires_is_found_whichever_way_the_capture_ends() {
     let project = project_of(&[FAULTY, SELLERS, PAYOUTS], "never-accepts");
     let printed = project.expect(1, "explore captured/completed.jsonl captured/cancelled.jsonl").await.out;
     assert_eq!(
-        printed.matches("! no order ends with OrderCompleted, as the captured flow did").count(),
+        printed.matches("! no interleaving ends with OrderCompleted, as the captured flow did").count(),
         1,
         "{printed}"
     );

@@ -54,7 +54,7 @@ function nearestProject(folder: string): string | undefined {
 }
 
 /**
- * Runs every order of the steps of some flows on all services, as `meshctl explore` does with these arguments.
+ * Runs every interleaving of some flows on all services, as `meshctl explore` does with these arguments.
  * Without a file it explores the demo requests. It returns the report, or throws it if an order fails. `project` is the
  * folder with `mesh.toml`; by default it is found from the working directory.
  */

@@ -26,7 +26,7 @@ async fn a_call_gives_up_in_time_and_explore_warns_of_one_that_cannot() {
     project.expect(0, "capture up --output up.jsonl").await;
     project.write("explore.json", r#"{"thorough": false}"#);
     let explored = project.expect(0, "explore up.jsonl --strict").await.out;
-    assert!(!explored.contains("keeps failing") && !explored.contains("no order reached"), "{explored}");
+    assert!(!explored.contains("keeps failing") && !explored.contains("no interleaving reached"), "{explored}");
 
     project.replace(&incident.source, ", give_up=abandon, give_up_after=timedelta(seconds=2)", "");
     project.expect(0, "sync").await;

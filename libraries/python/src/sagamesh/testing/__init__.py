@@ -1,4 +1,4 @@
-"""The test kit: a saga in memory, handlers on a real PostgreSQL, and whole flows in every order."""
+"""The test kit: a saga in memory, handlers on a real PostgreSQL, and whole flows in every interleaving."""
 
 from .._patience import allow_patience
 from ._bed import Bed, Result, StartBed

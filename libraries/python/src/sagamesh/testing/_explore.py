@@ -7,7 +7,7 @@ from ._server import meshctl
 
 
 def explore(*arguments: str | Path, project: str | Path | None = None) -> str:
-    """Runs every order of the steps of some flows on all services, as `meshctl explore` does with these arguments.
+    """Runs every interleaving of some flows on all services, as `meshctl explore` does with these arguments.
 
     Without a file it explores the demo requests. It returns the report, or fails the test with it.
 

@@ -43,7 +43,7 @@ async fn the_captured_flow_replays() {
     bed.replay("../../flows/sold_out.jsonl").await.unwrap();
 }
 
-/// Runs the demo requests of `mesh.toml` on all services, in every order of their deliveries and of the deadline.
+/// Runs the demo requests of `mesh.toml` on all services, in every interleaving of their steps.
 #[test]
 fn every_order_of_a_trip_ends_well() -> anyhow::Result<()> {
     // Where a sandbox cannot have a network of its own, the test runs without one, because it cannot ask.
