@@ -58,7 +58,7 @@ server:
   # would take the majority. Set it to `replicas` if the cluster has that many nodes.
   minNodes: 1
   # -- Size of each server's volume, 1Gi or more. `provisioning.maxBytes` defaults to four fifths of it. To enlarge it later, follow
-  # docs/runbooks/MeshStreamFilling.md.
+  # docs/runbooks/README.md#meshstreamfilling.
   storage: 20Gi
   # -- Storage class of the volumes. Defaults to the cluster's.
   storageClass: ""
@@ -93,7 +93,7 @@ authorization:
   # -- Teams' users, as `meshctl nats permissions --catalogue` prints them. Each needs a key.
   users: []
   # -- `separate` gives each of these services its own NATS account; choose it for a new mesh. With `shared`, a compromised service can
-  # delete the streams. They do not move when this changes: see UPGRADING.md. `publicKeys` requires this value, unless Helm can read it
+  # delete the streams. They do not move when this changes: see docs/security.md. `publicKeys` requires this value, unless Helm can read it
   # from the installed release.
   accounts: ""
   # -- Namespace of that ConfigMap, which must be the NATS server's. Defaults to the release's.

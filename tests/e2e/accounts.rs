@@ -49,7 +49,7 @@ fn doctor_points_a_shared_account_to_the_upgrade() -> Result<()> {
     run(async {
         let shop = shop("doctor").start().await?;
         let check = accounts_check(&shop).await?;
-        ensure!(check["state"] == "warning" && check["remedy"].to_string().contains("UPGRADING.md"), "{check}");
+        ensure!(check["state"] == "warning" && check["remedy"].to_string().contains("docs/security.md"), "{check}");
         shop.forget_logs();
         Ok(())
     })

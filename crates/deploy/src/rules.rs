@@ -53,7 +53,7 @@ fn judge_stream(field: &str, live: &Value, declared: &Value) -> Verdict {
         // The server would allow it, but then two streams would accept events.
         "mirror" if declared.is_null() => refused(
             "it mirrors the stream at another site; if that site is lost, an operator promotes the mirror \
-             (docs/operate.md, Another site)",
+             (docs/another-site.md)",
         ),
         "storage" | "mirror" | "sources" | "first_seq" | "sealed" | "persist_mode" | "allow_msg_counter" => {
             refused("the server cannot change it on an existing stream, and a new stream would begin empty")

@@ -335,9 +335,9 @@ async fn dead_letters_are_listed_redriven_and_discarded_from_the_cli() {
 /// Runs every `meshctl` command in the operator docs against a mesh; each must exit with 0 or 1.
 async fn every_documented_command_runs(dev: &Dev, letter: &str) {
     let docs = checkout("docs");
-    let mut pages: Vec<PathBuf> = ["operate.md", "security.md"].map(|page| docs.join(page)).into();
+    let mut pages: Vec<PathBuf> =
+        ["operate.md", "another-site.md", "security.md", "runbooks/README.md"].map(|page| docs.join(page)).into();
     pages.extend(charts::INSTALL_PAGES.map(checkout));
-    pages.extend(fs::read_dir(docs.join("runbooks")).unwrap().map(|page| page.unwrap().path()));
     let mut answered = 0;
     for page in pages {
         let commands = charts::commands(&fs::read_to_string(&page).unwrap());

@@ -1,6 +1,6 @@
 //! Tests that alerts and dashboards use valid Prometheus expressions over metrics that exist.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::Path;
 use std::sync::OnceLock;
@@ -121,25 +121,24 @@ fn every_alert_is_about_metrics_that_exist() {
 #[test]
 fn every_alert_has_a_runbook_and_every_runbook_an_alert() {
     let list = read("docs/runbooks/README.md").unwrap();
+    let runbooks: BTreeMap<&str, &str> =
+        list.split("\n### ").skip(1).filter_map(|text| text.split_once('\n')).collect();
     let mut named = BTreeSet::new();
     for alert in both().iter().flat_map(alerts) {
         let name = alert["alert"].as_str().unwrap();
-        let file = format!("docs/runbooks/{name}.md");
-        assert_eq!(alert["annotations"]["runbook_url"], file);
-        let runbook = read(&file).unwrap();
-        for part in [&format!("# {name}\n"), "**Lost:** ", "## Look\n", "```sh\n", "## Do\n"] {
-            assert!(runbook.contains(part), "{file} has no {part:?}");
+        let anchor = name.to_lowercase();
+        assert_eq!(alert["annotations"]["runbook_url"], format!("docs/runbooks/README.md#{anchor}"));
+        let runbook = runbooks.get(name).unwrap_or_else(|| panic!("{name} has no runbook"));
+        for part in ["**Lost:** ", "```sh\n"] {
+            assert!(runbook.contains(part), "the runbook of {name} has no {part:?}");
         }
         let severity = alert["labels"]["severity"].as_str().unwrap();
         assert!(["critical", "warning"].contains(&severity));
-        assert!(list.contains(&format!("| [{name}]({name}.md) | {severity} | ")), "the list of runbooks lacks {name}");
+        assert!(list.contains(&format!("| [{name}](#{anchor}) | {severity} | ")), "the list of runbooks lacks {name}");
         assert!(alert["annotations"]["summary"].as_str().unwrap().ends_with('.'));
-        named.insert(format!("{name}.md"));
+        named.insert(name.to_owned());
     }
-    let files = fs::read_dir(root().join("docs/runbooks")).unwrap();
-    let mut files: BTreeSet<String> = files.map(|file| file.unwrap().file_name().into_string().unwrap()).collect();
-    files.remove("README.md");
-    assert_eq!(files, named);
+    assert_eq!(Vec::from_iter(runbooks.into_keys()), Vec::from_iter(named));
 }
 
 #[test]

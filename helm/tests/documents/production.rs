@@ -72,7 +72,7 @@ fn nats_routes_require_the_certificate_that_meshctl_creates() {
 /// KEDA asks a consumer's leader at `<server name>.<headless Service>`, so a server must be named like its pod.
 #[test]
 fn the_servers_of_a_second_site_are_named_like_their_pods() {
-    let blocks = charts::blocks(&read("docs/operate.md").unwrap(), "yaml");
+    let blocks = charts::blocks(&read("docs/another-site.md").unwrap(), "yaml");
     let second: Value =
         serde_saphyr::from_str(blocks.iter().find(|block| block.contains("remotes:")).unwrap()).unwrap();
     assert!(second["config"]["serverNamePrefix"].is_null() && second["statefulSet"]["name"] == "two", "{second}");

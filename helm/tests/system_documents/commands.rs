@@ -14,10 +14,16 @@ use serde_json::json;
 const NO_SERVER: &str = "http://127.0.0.1:1";
 
 fn pages() -> Vec<String> {
-    let runbooks = fs::read_dir(root().join("docs/runbooks")).unwrap();
-    let runbooks = runbooks.map(|file| format!("docs/runbooks/{}", file.unwrap().file_name().to_str().unwrap()));
-    let pages = ["docs/operate.md", "docs/security.md", "helm/UPGRADING.md", "README.md"];
-    INSTALL_PAGES.into_iter().chain(pages).map(str::to_owned).chain(runbooks).collect()
+    let pages = [
+        "docs/another-site.md",
+        "docs/old-releases.md",
+        "docs/operate.md",
+        "docs/runbooks/README.md",
+        "docs/security.md",
+        "helm/UPGRADING.md",
+        "README.md",
+    ];
+    INSTALL_PAGES.into_iter().chain(pages).map(str::to_owned).collect()
 }
 
 /// Sets up the working directory of a reader: a release's charts and sources, a checkout's folders, and the files that they have created.

@@ -51,7 +51,7 @@ pub(super) struct Page {
     pub(super) own_chart: [String; 1],
 }
 
-type Sections = BTreeMap<String, Vec<String>>;
+pub(super) type Sections = BTreeMap<String, Vec<String>>;
 
 impl Page {
     pub(super) fn read() -> anyhow::Result<Self> {

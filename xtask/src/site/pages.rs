@@ -10,7 +10,7 @@ const HOME: &str = "README.md";
 const INDEX: &str = "docs/README.md";
 
 /// mdBook's `SUMMARY.md`, with a part for each section of the index. A page that the index leaves out goes below the
-/// listed page that is closest to it, as a runbook goes below the list of runbooks.
+/// listed page that is closest to it, as a service's page goes below the shop's.
 pub(super) fn summary(tree: &Tree) -> String {
     let pages: BTreeMap<&str, &str> = tree.ending(".md").collect();
     let mut unlisted: BTreeSet<&str> = pages.keys().copied().filter(|path| ![HOME, INDEX].contains(path)).collect();

@@ -106,7 +106,7 @@ pub(crate) enum Verb {
         /// The user
         user: String,
     },
-    /// Give each service its own NATS account, or all the same one; streams do not move with that, see helm/UPGRADING.md
+    /// Give each service its own NATS account, or all the same one; streams do not move with that, see docs/security.md
     Accounts {
         #[command(flatten)]
         folder: Folder,

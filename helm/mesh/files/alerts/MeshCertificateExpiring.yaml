@@ -3,4 +3,4 @@ expr: min by (certificate) (nats_certificate_expiry_timestamp_seconds{ {{- .sele
 for: 15m
 annotations:
   summary: A certificate of the connection to NATS expires within 30 days.
-  runbook_url: {{ .Values.metrics.prometheusRule.runbookUrl }}/{{ .alert }}.md
+  runbook_url: {{ .Values.metrics.prometheusRule.runbookUrl }}/README.md#{{ lower .alert }}

@@ -3,4 +3,4 @@ expr: max(outbox_oldest_pending_seconds{ {{- .select -}} }) > 0 and (sum(rate(re
 for: 5m
 annotations:
   summary: Events wait in outboxes and no relay is publishing.
-  runbook_url: {{ .Values.metrics.prometheusRule.runbookUrl }}/{{ .alert }}.md
+  runbook_url: {{ .Values.metrics.prometheusRule.runbookUrl }}/README.md#{{ lower .alert }}

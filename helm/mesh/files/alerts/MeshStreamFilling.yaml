@@ -3,4 +3,4 @@ expr: min(stream_full_in_seconds{ {{- .select -}} }) < 7 * 86400 or max(stream_u
 for: 15m
 annotations:
   summary: The stream is over 90 % full, or will be full within a week, and every flow then stops.
-  runbook_url: {{ .Values.metrics.prometheusRule.runbookUrl }}/{{ .alert }}.md
+  runbook_url: {{ .Values.metrics.prometheusRule.runbookUrl }}/README.md#{{ lower .alert }}

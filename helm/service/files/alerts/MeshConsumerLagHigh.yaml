@@ -3,4 +3,4 @@ expr: max(consumer_pending{ {{- .select -}} }) > {{ int64 .Values.metrics.promet
 for: 10m
 annotations:
   summary: "{{ `{{ $value | humanize }}` }} events are pending for {{ .name }}."
-  runbook_url: {{ .Values.metrics.prometheusRule.runbookUrl }}/{{ .alert }}.md
+  runbook_url: {{ .Values.metrics.prometheusRule.runbookUrl }}/README.md#{{ lower .alert }}

@@ -3,4 +3,4 @@ expr: max(consumer_pending{ {{- .select -}} }) > 0 and (sum(rate(inbox_lag_secon
 for: 10m
 annotations:
   summary: Events are pending for {{ .name }} and none is being completed.
-  runbook_url: {{ .Values.metrics.prometheusRule.runbookUrl }}/{{ .alert }}.md
+  runbook_url: {{ .Values.metrics.prometheusRule.runbookUrl }}/README.md#{{ lower .alert }}

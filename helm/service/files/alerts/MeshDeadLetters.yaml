@@ -3,4 +3,4 @@ expr: sum(max by (state) (dead_letter_count{ {{- .select -}} ,needs!="nobody"}))
 for: 1m
 annotations:
   summary: "{{ .name }} has {{ `{{ $value }}` }} dead letters that need a person."
-  runbook_url: {{ .Values.metrics.prometheusRule.runbookUrl }}/{{ .alert }}.md
+  runbook_url: {{ .Values.metrics.prometheusRule.runbookUrl }}/README.md#{{ lower .alert }}

@@ -3,4 +3,4 @@ expr: max(outbox_pending_count{ {{- .select -}} }) > {{ int64 .Values.metrics.pr
 for: 10m
 annotations:
   summary: The outbox of {{ .name }} holds {{ `{{ $value | humanize }}` }} events and is growing.
-  runbook_url: {{ .Values.metrics.prometheusRule.runbookUrl }}/{{ .alert }}.md
+  runbook_url: {{ .Values.metrics.prometheusRule.runbookUrl }}/README.md#{{ lower .alert }}

@@ -3,4 +3,4 @@ expr: sum(rate(relay_failures_total{ {{- .select -}} }[5m])) > 0 and (sum(rate(r
 for: 5m
 annotations:
   summary: The relay of {{ .name }} fails on every publish.
-  runbook_url: {{ .Values.metrics.prometheusRule.runbookUrl }}/{{ .alert }}.md
+  runbook_url: {{ .Values.metrics.prometheusRule.runbookUrl }}/README.md#{{ lower .alert }}

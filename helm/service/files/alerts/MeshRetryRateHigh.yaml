@@ -3,4 +3,4 @@ expr: sum by (subscriber) (rate(verdicts_total{ {{- .select -}} ,verdict="retry"
 for: 10m
 annotations:
   summary: "{{ `{{ $value | humanizePercentage }}` }} of the deliveries to {{ `{{ $labels.subscriber }}` }} of {{ .name }} are being retried."
-  runbook_url: {{ .Values.metrics.prometheusRule.runbookUrl }}/{{ .alert }}.md
+  runbook_url: {{ .Values.metrics.prometheusRule.runbookUrl }}/README.md#{{ lower .alert }}

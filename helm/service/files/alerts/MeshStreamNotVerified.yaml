@@ -3,4 +3,4 @@ expr: min(reconcile_verified_age_seconds{ {{- .select -}} }) > {{ int64 .Values.
 for: 5m
 annotations:
   summary: The outbox of {{ .name }} has not been reconciled with the stream for {{ `{{ $value | humanizeDuration }}` }}.
-  runbook_url: {{ .Values.metrics.prometheusRule.runbookUrl }}/{{ .alert }}.md
+  runbook_url: {{ .Values.metrics.prometheusRule.runbookUrl }}/README.md#{{ lower .alert }}

@@ -22,7 +22,7 @@ tests:
               namespace: default
             exp_annotations:
               summary: "Prometheus sees no service of the mesh at all."
-              runbook_url: docs/runbooks/MeshMetricsAbsent.md
+              runbook_url: docs/runbooks/README.md#meshmetricsabsent
   # MeshBrokerAwayForAll
   - interval: 1m
     input_series:
@@ -44,7 +44,7 @@ tests:
               namespace: default
             exp_annotations:
               summary: "No service gets an answer from NATS; events wait in their outboxes."
-              runbook_url: docs/runbooks/MeshBrokerAwayForAll.md
+              runbook_url: docs/runbooks/README.md#meshbrokerawayforall
   # MeshPublishesNothing
   - interval: 1m
     input_series:
@@ -68,7 +68,7 @@ tests:
               namespace: default
             exp_annotations:
               summary: "Events wait in outboxes and no relay is publishing."
-              runbook_url: docs/runbooks/MeshPublishesNothing.md
+              runbook_url: docs/runbooks/README.md#meshpublishesnothing
   # MeshStreamFilling. The forecast falls below a week in minute 10.
   - interval: 1m
     input_series:
@@ -88,7 +88,7 @@ tests:
               namespace: default
             exp_annotations:
               summary: "The stream is over 90 % full, or will be full within a week, and every flow then stops."
-              runbook_url: docs/runbooks/MeshStreamFilling.md
+              runbook_url: docs/runbooks/README.md#meshstreamfilling
   # MeshStreamFilling. The stream hardly grows, and is nearly full.
   - interval: 1m
     input_series:
@@ -108,7 +108,7 @@ tests:
               namespace: default
             exp_annotations:
               summary: "The stream is over 90 % full, or will be full within a week, and every flow then stops."
-              runbook_url: docs/runbooks/MeshStreamFilling.md
+              runbook_url: docs/runbooks/README.md#meshstreamfilling
   # MeshStreamReplicaBehind. A restart of five minutes does not count, and the outage begins in minute 10.
   - interval: 1m
     input_series:
@@ -126,7 +126,7 @@ tests:
               namespace: default
             exp_annotations:
               summary: "A replica of the stream is offline or behind."
-              runbook_url: docs/runbooks/MeshStreamReplicaBehind.md
+              runbook_url: docs/runbooks/README.md#meshstreamreplicabehind
   # MeshCertificateExpiring. Time begins at 0, and the server's certificate expires after 30 days and 10 minutes.
   - interval: 1m
     input_series:
@@ -151,4 +151,4 @@ tests:
               certificate: server
             exp_annotations:
               summary: "A certificate of the connection to NATS expires within 30 days."
-              runbook_url: docs/runbooks/MeshCertificateExpiring.md
+              runbook_url: docs/runbooks/README.md#meshcertificateexpiring

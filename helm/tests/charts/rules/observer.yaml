@@ -19,7 +19,7 @@ tests:
           - exp_labels: { severity: warning, namespace: default, kind: order, service: inventory }
             exp_annotations:
               summary: "30 order flows are stuck at inventory."
-              runbook_url: docs/runbooks/MeshFlowsStuck.md
+              runbook_url: docs/runbooks/README.md#meshflowsstuck
       - eval_time: 12m
         alertname: MeshFlowsStuck
         exp_alerts: []
@@ -46,7 +46,7 @@ tests:
           - exp_labels: { severity: warning, namespace: default, kind: trip, service: flights }
             exp_annotations:
               summary: "7 trip flows are stuck at flights."
-              runbook_url: docs/runbooks/MeshFlowsStuck.md
+              runbook_url: docs/runbooks/README.md#meshflowsstuck
       - eval_time: 20m
         alertname: MeshObserverDown
         exp_alerts: []
@@ -73,7 +73,7 @@ tests:
           - exp_labels: { severity: warning, namespace: default, kind: order, service: bank }
             exp_annotations:
               summary: "2 order flows are stuck at bank (2 of 3 parts answered)."
-              runbook_url: docs/runbooks/MeshFlowsStuck.md
+              runbook_url: docs/runbooks/README.md#meshflowsstuck
 
   - name: The counts of an observer that is behind are not believed, and its absence is an alert of its own
     interval: 1m
@@ -95,4 +95,4 @@ tests:
           - exp_labels: { severity: warning, namespace: default }
             exp_annotations:
               summary: "The observer does not follow the stream, so stuck flows go unnoticed."
-              runbook_url: docs/runbooks/MeshObserverDown.md
+              runbook_url: docs/runbooks/README.md#meshobserverdown

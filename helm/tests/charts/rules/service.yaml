@@ -24,7 +24,7 @@ tests:
               job: orders
             exp_annotations:
               summary: "No pod of orders is seen by Prometheus."
-              runbook_url: docs/runbooks/MeshServiceAbsent.md
+              runbook_url: docs/runbooks/README.md#meshserviceabsent
   # MeshOutboxStalled
   - interval: 1m
     input_series:
@@ -45,7 +45,7 @@ tests:
               namespace: default
             exp_annotations:
               summary: "A committed event of orders has been unpublished for 4m 1s."
-              runbook_url: docs/runbooks/MeshOutboxStalled.md
+              runbook_url: docs/runbooks/README.md#meshoutboxstalled
   # MeshOutboxBacklog
   - interval: 1m
     input_series:
@@ -64,7 +64,7 @@ tests:
               namespace: default
             exp_annotations:
               summary: "The outbox of orders holds 12k events and is growing."
-              runbook_url: docs/runbooks/MeshOutboxBacklog.md
+              runbook_url: docs/runbooks/README.md#meshoutboxbacklog
   # MeshOutboxGivenUp
   - interval: 1m
     input_series:
@@ -85,7 +85,7 @@ tests:
               namespace: default
             exp_annotations:
               summary: "The relay of orders has exhausted its retries for 2 events; their keys are blocked."
-              runbook_url: docs/runbooks/MeshOutboxGivenUp.md
+              runbook_url: docs/runbooks/README.md#meshoutboxgivenup
   # MeshRelayFailing
   - interval: 1m
     input_series:
@@ -106,7 +106,7 @@ tests:
               namespace: default
             exp_annotations:
               summary: "The relay of orders fails on every publish."
-              runbook_url: docs/runbooks/MeshRelayFailing.md
+              runbook_url: docs/runbooks/README.md#meshrelayfailing
   # MeshConsumerLagHigh
   - interval: 1m
     input_series:
@@ -125,7 +125,7 @@ tests:
               namespace: default
             exp_annotations:
               summary: "5.001k events are pending for orders."
-              runbook_url: docs/runbooks/MeshConsumerLagHigh.md
+              runbook_url: docs/runbooks/README.md#meshconsumerlaghigh
   # MeshConsumerStalled
   - interval: 1m
     input_series:
@@ -149,7 +149,7 @@ tests:
               namespace: default
             exp_annotations:
               summary: "Events are pending for orders and none is being completed."
-              runbook_url: docs/runbooks/MeshConsumerStalled.md
+              runbook_url: docs/runbooks/README.md#meshconsumerstalled
   # MeshRetryRateHigh
   - interval: 1m
     input_series:
@@ -171,7 +171,7 @@ tests:
               namespace: default
             exp_annotations:
               summary: "30% of the deliveries to confirm-order of orders are being retried."
-              runbook_url: docs/runbooks/MeshRetryRateHigh.md
+              runbook_url: docs/runbooks/README.md#meshretryratehigh
   # MeshDeadLetters
   - interval: 1m
     input_series:
@@ -198,7 +198,7 @@ tests:
               namespace: default
             exp_annotations:
               summary: "orders has 3 dead letters that need a person."
-              runbook_url: docs/runbooks/MeshDeadLetters.md
+              runbook_url: docs/runbooks/README.md#meshdeadletters
   # MeshFlowsStuck
   - interval: 1m
     input_series:
@@ -217,7 +217,7 @@ tests:
               namespace: default
             exp_annotations:
               summary: "4 flows of orders are past their deadline and not finished."
-              runbook_url: docs/runbooks/MeshFlowsStuck.md
+              runbook_url: docs/runbooks/README.md#meshflowsstuck
   # MeshStreamLostFacts
   - interval: 1m
     input_series:
@@ -236,7 +236,7 @@ tests:
               namespace: default
             exp_annotations:
               summary: "The stream lost events of orders; they were republished."
-              runbook_url: docs/runbooks/MeshStreamLostFacts.md
+              runbook_url: docs/runbooks/README.md#meshstreamlostfacts
   # MeshStreamLostFacts: found before Prometheus first looked
   - interval: 1m
     input_series:
@@ -257,7 +257,7 @@ tests:
               namespace: default
             exp_annotations:
               summary: "The stream lost events of orders; they were republished."
-              runbook_url: docs/runbooks/MeshStreamLostFacts.md
+              runbook_url: docs/runbooks/README.md#meshstreamlostfacts
   # MeshCheckFails
   - interval: 1m
     input_series:
@@ -281,7 +281,7 @@ tests:
               namespace: default
             exp_annotations:
               summary: "A pod of orders has failed a readiness check for five minutes: consumer."
-              runbook_url: docs/runbooks/MeshCheckFails.md
+              runbook_url: docs/runbooks/README.md#meshcheckfails
   # MeshStreamNotVerified
   - interval: 1m
     input_series:
@@ -302,7 +302,7 @@ tests:
               namespace: default
             exp_annotations:
               summary: "The outbox of orders has not been reconciled with the stream for 1h 0m 1s."
-              runbook_url: docs/runbooks/MeshStreamNotVerified.md
+              runbook_url: docs/runbooks/README.md#meshstreamnotverified
   # MeshBrokerAway
   - interval: 1m
     input_series:
@@ -323,7 +323,7 @@ tests:
               namespace: default
             exp_annotations:
               summary: "A pod of orders gets no answer from NATS."
-              runbook_url: docs/runbooks/MeshBrokerAway.md
+              runbook_url: docs/runbooks/README.md#meshbrokeraway
   # MeshDatabaseBusy
   - interval: 1m
     input_series:
@@ -346,7 +346,7 @@ tests:
               namespace: default
             exp_annotations:
               summary: "The p99 wait of orders for a database connection is over a second."
-              runbook_url: docs/runbooks/MeshDatabaseBusy.md
+              runbook_url: docs/runbooks/README.md#meshdatabasebusy
   # MeshTransactionOld
   - interval: 1m
     input_series:
@@ -368,7 +368,7 @@ tests:
               namespace: default
             exp_annotations:
               summary: "A transaction in the database of orders has been open for 16m 0s."
-              runbook_url: docs/runbooks/MeshTransactionOld.md
+              runbook_url: docs/runbooks/README.md#meshtransactionold
   # MeshEventIdConflict
   - interval: 1m
     input_series:
@@ -390,7 +390,7 @@ tests:
               subscriber: confirm
             exp_annotations:
               summary: "orders dead-lettered an event whose id was used before for other content: confirm."
-              runbook_url: docs/runbooks/MeshEventIdConflict.md
+              runbook_url: docs/runbooks/README.md#mesheventidconflict
   # MeshBackgroundWorkFailing
   - interval: 1m
     input_series:
@@ -412,7 +412,7 @@ tests:
               task: janitor
             exp_annotations:
               summary: "Background work of orders has failed on every run for ten minutes: janitor."
-              runbook_url: docs/runbooks/MeshBackgroundWorkFailing.md
+              runbook_url: docs/runbooks/README.md#meshbackgroundworkfailing
   # MeshDatabaseRolledBack
   - interval: 1m
     input_series:
@@ -431,7 +431,7 @@ tests:
               namespace: default
             exp_annotations:
               summary: "The database of orders went back in time; lost work is redone from the stream."
-              runbook_url: docs/runbooks/MeshDatabaseRolledBack.md
+              runbook_url: docs/runbooks/README.md#meshdatabaserolledback
   # MeshRetentionUnknown
   - interval: 1m
     input_series:
@@ -452,7 +452,7 @@ tests:
               namespace: default
             exp_annotations:
               summary: "The stream's retention has outgrown the configured inbox retention of orders."
-              runbook_url: docs/runbooks/MeshRetentionUnknown.md
+              runbook_url: docs/runbooks/README.md#meshretentionunknown
   # MeshRolloutStalled: the new pod of one subscriber becomes ready, and that of the other never does.
   - interval: 1m
     input_series:
@@ -476,4 +476,4 @@ tests:
               subscriber: audit
             exp_annotations:
               summary: "No ready pod of orders has the new subscriber audit, and its keys wait. `helm rollback` frees them."
-              runbook_url: docs/runbooks/MeshRolloutStalled.md
+              runbook_url: docs/runbooks/README.md#meshrolloutstalled

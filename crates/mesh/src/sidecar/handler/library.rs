@@ -1,4 +1,4 @@
-//! A program that speaks the libraries' protocol, which `docs/library-protocol.md` describes.
+//! A program that speaks the libraries' protocol, which `docs/internals/library-protocol.md` describes.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Tests the site failover in `docs/operate.md`: the second site's mirror becomes the stream.
+//! Tests the site failover in `docs/another-site.md`: the second site's mirror becomes the stream.
 
 use std::path::Path;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use crate::fixtures::reconcile::{assert_effects_once, compare, events, ids, unti
 use crate::probe::{AnswerOpened, SERVICE, service};
 use crate::world::{World, declare_stream, durable};
 
-const PAGE: &str = include_str!("../../../../../docs/operate.md");
+const PAGE: &str = include_str!("../../../../../docs/another-site.md");
 const STREAM: &str = include_str!("../../../../../nats/stream.json");
 /// A bucket of a service without a database.
 const BUCKET: &str = include_str!("../../../../../nats/buckets/inbox_notifications.json");

@@ -24,6 +24,6 @@ pub(super) async fn check(broker: &Broker) -> Option<Check> {
     }
     let names = Vec::from_iter(sharing).join(", ");
     let detail = format!("in the account of the streams, and able to delete them if compromised: {names}");
-    let remedy = "follow \"An account for each service\" in helm/UPGRADING.md";
+    let remedy = "follow \"Separate the accounts of a running mesh\" in docs/security.md";
     Some(Check::warning(Finding::AccountShared, NAME, detail, remedy))
 }

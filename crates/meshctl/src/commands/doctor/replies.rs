@@ -36,7 +36,7 @@ pub(super) async fn check(broker: &Broker) -> Option<Check> {
     }
     let names = Vec::from_iter(unconfined).join(", ");
     let remedy =
-        "give the NATS users what `meshctl nats permissions` prints, without allow_responses (helm/UPGRADING.md)";
+        "give the NATS users what `meshctl nats permissions` prints, without allow_responses (docs/old-releases.md)";
     let detail = format!("{names} may reply to any subject, and so publish as another service");
     Some(Check::warning(Finding::RepliesUnconfined, NAME, detail, remedy))
 }

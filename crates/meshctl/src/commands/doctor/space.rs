@@ -13,7 +13,7 @@ use super::{Check, Finding, retention};
 /// The same thresholds as in the alert `MeshStreamFilling`.
 const WARN_AHEAD: Duration = Duration::from_secs(7 * 86_400);
 const WARN_USED: f64 = 0.9;
-const REMEDY: &str = "give it more space, or keep events for fewer days (docs/runbooks/MeshStreamFilling.md)";
+const REMEDY: &str = "give it more space, or keep events for fewer days (docs/runbooks/README.md#meshstreamfilling)";
 
 /// `varz` is the monitoring endpoint's reply. Only it shows the server's own limit, which ends a stream that has none.
 /// `kept_for` are the consumers for which the stream keeps events longer than declared.

@@ -46,7 +46,7 @@ async fn replicas_share_wake_hints_and_pulls_within_their_account() {
     }
 }
 
-/// The steps of `helm/UPGRADING.md` for a single server.
+/// The steps of `docs/security.md` for a single server.
 #[tokio::test]
 async fn streams_and_consumers_move_to_the_new_account_with_their_folder() {
     let home = sagamesh_testkit::scratch::dir("upgrade").unwrap();

@@ -18,4 +18,4 @@ annotations:
     {{ `{{ $value }} {{ $labels.kind }} flows are stuck{{ with $labels.service }} at {{ . }}{{ end }}` }}
     {{- printf `{{ with %s "observer_overdue_parts_answered" $labels.kind $labels.service | query }} ({{ . | first | value }}{{ end }}` $parts }}
     {{- printf `{{ with %s "observer_overdue_parts" $labels.kind $labels.service | query }} of {{ . | first | value }} parts answered){{ end }}.` $parts }}
-  runbook_url: {{ .Values.metrics.prometheusRule.runbookUrl }}/{{ .alert }}.md
+  runbook_url: {{ .Values.metrics.prometheusRule.runbookUrl }}/README.md#{{ lower .alert }}
