@@ -15,43 +15,60 @@ const LEDGER_CHECK: &str = "checks/payments/ledger_matches_events.sql";
 /// The events that orders, payments and inventory have each consumed.
 type Histories = [Vec<&'static str>; 3];
 
+/// `due` is the step in which the order's deadline falls due.
 const CONSUMED: [&[&str]; 3] = [
-    &["cancel request", "reserved", "declined", "refunded"],
+    &["due", "overdue", "reserved", "declined", "refunded"],
     &["created", "failed", "cancelled"],
     &["created", "paid", "cancelled"],
 ];
 
-/// The event that a service publishes at the end of its history, by the tables in services/*/src/service.md.
-fn published(service: usize, history: &[&str]) -> Option<&'static str> {
-    Some(match (service, history) {
-        (0, ["reserved"]) => "confirmed",
-        (0, [_]) => "cancelled",
-        (1, ["created"]) => "paid",
-        (1, [.., "created"]) => "declined",
-        (1, ["created", _]) => "refunded",
-        (2, ["created", "paid"] | ["paid", "created"]) => "reserved",
-        (2, [_, _, "cancelled"]) => "released",
-        (2, [_, .., "paid"] | ["paid", "cancelled", "created"]) => "failed",
-        _ => return None,
-    })
+#[derive(Clone, Copy)]
+struct Order {
+    can_be_paid: bool,
+    is_in_stock: bool,
 }
 
-/// Walks every interleaving, with no reduction, and collects how each ends.
-fn enumerate(histories: &Histories, events: &[&'static str], ends: &mut BTreeSet<Histories>) {
-    let mut has_ended = true;
-    for (service, history) in histories.iter().enumerate() {
-        for event in events.iter().filter(|event| CONSUMED[service].contains(event) && !history.contains(event)) {
-            // Only a pending order can be cancelled.
-            if *event != "cancel request" || history.is_empty() {
-                let mut next = histories.clone();
-                next[service].push(event);
-                enumerate(&next, &[events, published(service, &next[service]).as_slice()].concat(), ends);
-                has_ended = false;
+impl Order {
+    /// The event that a service publishes at the end of its history, by the tables in services/*/src/service.md.
+    fn published(self, service: usize, history: &[&str]) -> Option<&'static str> {
+        Some(match (service, history) {
+            (0, ["due"]) => "overdue",
+            (0, ["reserved"] | ["due", "reserved"]) => "confirmed",
+            (0, [_] | ["due", _]) => "cancelled",
+            (1, ["created"]) if self.can_be_paid => "paid",
+            (1, [.., "created"]) => "declined",
+            (1, ["created", _]) if self.can_be_paid => "refunded",
+            (2, ["created", "paid"] | ["paid", "created"]) if self.is_in_stock => "reserved",
+            (2, [_, _, "cancelled"]) if self.is_in_stock => "released",
+            (2, [_, .., "paid"] | ["paid", .., "created"]) => "failed",
+            _ => return None,
+        })
+    }
+
+    /// Walks every interleaving, with no reduction, and collects how each ends.
+    fn enumerate(self, histories: &Histories, events: &[&'static str], ends: &mut BTreeSet<Histories>) {
+        let mut has_ended = true;
+        for (service, history) in histories.iter().enumerate() {
+            for event in events.iter().filter(|event| CONSUMED[service].contains(event) && !history.contains(event)) {
+                // The end of an order cancels its deadline.
+                if *event != "due" || history.is_empty() {
+                    let mut next = histories.clone();
+                    next[service].push(event);
+                    let published = self.published(service, &next[service]);
+                    self.enumerate(&next, &[events, published.as_slice()].concat(), ends);
+                    has_ended = false;
+                }
             }
         }
+        if has_ended {
+            ends.insert(histories.clone());
+        }
     }
-    if has_ended {
-        ends.insert(histories.clone());
+
+    fn interleavings(self) -> usize {
+        let mut ends = BTreeSet::new();
+        self.enumerate(&Histories::default(), &["created", "due"], &mut ends);
+        ends.len()
     }
 }
 
@@ -69,14 +86,15 @@ fn with_ledger_check(project: Project) -> Project {
 }
 
 #[tokio::test]
-async fn the_demo_passes_in_as_many_orders_as_a_brute_force_enumeration_has() {
-    let mut cancelled = BTreeSet::new();
-    enumerate(&Histories::default(), &["created", "cancel request"], &mut cancelled);
+async fn the_demo_passes_in_as_many_interleavings_as_a_brute_force_enumeration_has() {
+    let confirmed = Order { can_be_paid: true, is_in_stock: true };
+    let declined = Order { can_be_paid: false, ..confirmed };
+    let refunded = Order { is_in_stock: false, ..confirmed };
+    let expected = [confirmed, declined, refunded, refunded].map(Order::interleavings);
     let report = with_ledger_check(project::without_key_order(project::shop())).json(0, "explore --strict").await;
     let flows = report["flows"].as_array().unwrap();
     assert!(flows.iter().all(|flow| flow["ended_by"].is_null() && flow["cut_short"] == json!([])), "{report:#}");
-    // Without a cancellation, only inventory has a choice: which of its first two events comes first.
-    assert_eq!(flows.iter().map(|flow| flow["orders"].clone()).collect::<Value>(), json!([2, 2, 2, cancelled.len()]));
+    assert_eq!(flows.iter().map(|flow| flow["orders"].clone()).collect::<Value>(), json!(expected));
 }
 
 /// The number of pairs grows with the square of the steps, so this takes the shortest flow that passes through every service.

@@ -85,7 +85,8 @@ const REMEDIES: [&str; 5] =
     ["; run `", ": raise it", ": give the service one", ": lower the timeout", "; give its user"];
 
 /// Messages that are not in an `#[error]` attribute.
-const LINES: [(&str, &str); 7] = [
+const LINES: [(&str, &str); 8] = [
+    ("crates/client/src/services/asked.rs", "no answer from …"),
     ("crates/mesh/src/nats/events.rs", "the NATS server refused an operation"),
     (
         "crates/mesh/src/maintenance/janitor/horizon.rs",

@@ -66,6 +66,9 @@ pub struct Demo {
     /// The requests with `seed`, which fill a new mesh before anything else is sent.
     #[serde(skip)]
     pub seeds: Vec<DemoRequest>,
+    /// Has no effect. The shop's `mesh.toml` had it until 0.5.0, and a stored file has to open.
+    #[serde(default, rename = "built_in")]
+    _built_in: serde::de::IgnoredAny,
 }
 
 /// One step of `meshctl demo`: a request, or another team's event.

@@ -111,17 +111,9 @@ fn mesh(set: &[&str]) -> Rendering {
     render_once(helm(), "mesh", &set.iter().fold(values, |values, value| values.set(value)))
 }
 
-/// The values with which the chart `shop` renders only its mesh, for all four services.
-fn of_the_shops_mesh() -> Values {
-    Values::new()
-        .set("orders.enabled=false,payments.enabled=false,inventory.enabled=false,mesh.provisioning.without=null")
-        .set("mesh.nats.url=nats://nats:4222,mesh.provisioning.streamReplicas=1,mesh.provisioning.maxBytes=-1")
-        .set("mesh.authorization.accounts=shared")
-}
-
 /// Renders the chart `mesh` below the chart `shop`, which gives it a project. Each of `set` is one value of the chart `mesh`.
 fn shops_mesh(set: &[&str]) -> Rendering {
-    let values = set.iter().fold(of_the_shops_mesh(), |values, value| values.set(&format!("mesh.{value}")));
+    let values = set.iter().fold(Values::of_the_shops_mesh(), |values, value| values.set(&format!("mesh.{value}")));
     render_once(helm(), "shop", &values)
 }
 

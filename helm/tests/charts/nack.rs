@@ -3,7 +3,7 @@
 use charts::Values;
 use serde_json::{Value, json};
 
-use super::{helm, of_the_shops_mesh};
+use super::helm;
 
 /// The API group and version that supports every declared field.
 const API: &str = "jetstream.nats.io/v1beta2";
@@ -15,7 +15,7 @@ pub(crate) fn values() -> Values {
 
 /// The same below the chart `shop`, which has buckets and consumers.
 pub(crate) fn values_of_the_shop() -> Values {
-    of_the_shops_mesh().set("mesh.provisioning.mode=nack").api(API)
+    Values::of_the_shops_mesh().set("mesh.provisioning.mode=nack").api(API)
 }
 
 fn spec(values: &Values, kind: &str, name: &str) -> Value {

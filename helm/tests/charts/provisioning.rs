@@ -9,7 +9,7 @@ use sagamesh_testkit::{Postgres, PostgresOptions, install};
 use serde_json::{Value, json};
 
 use super::api_server::{installed, upgrade};
-use super::{RUNTIME, helm, mesh, of_the_shops_mesh, shops_mesh};
+use super::{RUNTIME, helm, mesh, shops_mesh};
 
 /// Sample public user keys, from the documentation of NATS and of its client.
 const KEYS: [&str; 2] = [
@@ -169,7 +169,8 @@ fn a_consumer_of_the_shop_can_begin_later() {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("values.yaml");
     std::fs::write(&file, values).unwrap();
-    let mut files = mounted(&helm().template("shop", &of_the_shops_mesh().file(file.to_str().unwrap())).unwrap());
+    let mut files =
+        mounted(&helm().template("shop", &Values::of_the_shops_mesh().file(file.to_str().unwrap())).unwrap());
     let consumer = files.get_mut("consumers/notifications.json").unwrap();
     consumer["description"] = declared()["consumers/notifications.json"]["description"].clone();
     let mut expected = declared();

@@ -57,6 +57,15 @@ impl Values {
         Self::new().set("nats.url=nats://nats:4222,provisioning.streamReplicas=1,provisioning.maxBytes=-1")
     }
 
+    /// The values with which the chart `shop` renders only its mesh, for all four services.
+    #[must_use]
+    pub fn of_the_shops_mesh() -> Self {
+        Self::new()
+            .set("orders.enabled=false,payments.enabled=false,inventory.enabled=false,mesh.provisioning.without=null")
+            .set("mesh.nats.url=nats://nats:4222,mesh.provisioning.streamReplicas=1,mesh.provisioning.maxBytes=-1")
+            .set("mesh.authorization.accounts=shared")
+    }
+
     /// A values file, by its path from the root of the checkout.
     #[must_use]
     pub fn file(mut self, path: &str) -> Self {

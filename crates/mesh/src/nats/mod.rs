@@ -257,7 +257,7 @@ fn servers(urls: &str) -> Result<Vec<ServerAddr>, BrokerError> {
     let supported = |server: ServerAddr| {
         // The client would open a plain connection instead, even for `wss://`.
         if server.is_websocket() && !cfg!(feature = "websockets") {
-            return Err(std::io::Error::other("this program was built without the feature `websockets` of `mesh`"));
+            return Err(std::io::Error::other("this program was built without the feature `websockets` of `sagamesh`"));
         }
         Ok(server)
     };

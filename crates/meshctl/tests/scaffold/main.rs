@@ -125,8 +125,7 @@ fn expect_exit(code: i32, command: &mut Command) -> String {
     let warnings = [
         "warning: unused",
         "warning: profile",
-        "warning: `mesh`",
-        "warning: `testkit`",
+        "warning: `sagamesh",
         "warning: `travel-",
         "warning: `billing-",
         "warning: `holiday-",

@@ -37,10 +37,11 @@ async fn the_helm_chart_configures_the_same_permissions() {
     let keys = Command::new(env!("CARGO_BIN_EXE_meshctl")).args(["nats", "keys"]).arg(&seeds).output().unwrap();
     assert!(keys.status.success(), "{keys:?}");
     let file = home.path().join("keys.json");
-    std::fs::write(&file, keys.stdout).unwrap();
-    let values = Values::of_a_mesh().set("authorization.accounts=shared").file(file.to_str().unwrap()).release("mesh");
-    let rendered = Helm::find(HelmMajor::Four).await.unwrap().template("mesh", &values).unwrap();
-    let users = rendered.manifest.the("ConfigMap", "mesh-users").at("/data/users.conf").as_str().unwrap();
+    let keys: Value = serde_json::from_slice(&keys.stdout).unwrap();
+    std::fs::write(&file, json!({ "mesh": keys }).to_string()).unwrap();
+    let values = Values::of_the_shops_mesh().file(file.to_str().unwrap());
+    let rendered = Helm::find(HelmMajor::Four).await.unwrap().template("shop", &values).unwrap();
+    let users = rendered.manifest.the("ConfigMap", "shop-mesh-users").at("/data/users.conf").as_str().unwrap();
     let users: Value = serde_json::from_str(users).unwrap();
 
     let options = NatsOptions::new().setting("authorization", users["authorization"].clone());

@@ -57,7 +57,7 @@ impl Telemetry {
         let filter = EnvFilter::try_new(filter)?;
         let endpoint = match traces_endpoint(otlp_endpoint, &of_the_process) {
             Ok(Some(_)) if !cfg!(feature = "otlp") => {
-                Err("this program was built without the feature `otlp` of `mesh`")
+                Err("this program was built without the feature `otlp` of `sagamesh`")
             }
             endpoint => endpoint,
         };
@@ -89,7 +89,7 @@ impl Drop for Telemetry {
 /// Prints the runtime's log to standard error, for a command that has no log settings. A subscriber of the program's own stays.
 pub(crate) fn log_to_standard_error() {
     let lines = tracing_subscriber::fmt::layer().with_writer(io::stderr).with_ansi(false).with_target(false);
-    let filter = Targets::new().with_target("mesh", LevelFilter::INFO);
+    let filter = Targets::new().with_target(env!("CARGO_CRATE_NAME"), LevelFilter::INFO);
     // The filter is global. A filter of the only layer drops the line after each of sqlx's checks whether to log a notice.
     tracing_subscriber::registry().with(lines).with(filter).try_init().ok();
 }

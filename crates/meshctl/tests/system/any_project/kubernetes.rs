@@ -317,7 +317,8 @@ async fn the_folder_of_an_earlier_release_keeps_one_account_until_it_is_told() {
 #[tokio::test]
 async fn a_team_does_not_choose_its_permissions() {
     let mut desk = Desk::new().await;
-    desk.secrets("create keys --namespace shop --nats-namespace nats").await;
+    let shop = checkout("");
+    desk.secrets(&format!("create keys --project {} --namespace shop --nats-namespace nats", shop.display())).await;
     let file = desk.path("travel/nats/users.json");
     fs::write(&file, fs::read_to_string(&file).unwrap().replace("evt.trips.>", "evt.>")).unwrap();
     let items = desk.secrets("admit keys --project travel --namespace travel").await;

@@ -12,15 +12,15 @@ async fn reply_subjects_do_no_damage_through_any_node_of_a_cluster() {
 
 #[tokio::test]
 async fn the_chart_derives_the_same_accounts() {
-    let mut values = Values::of_a_mesh().set("authorization.accounts=separate").release("mesh");
+    let mut values = Values::of_the_shops_mesh().set("mesh.authorization.accounts=separate");
     let mut expected = accounts::of_users(&declared().users);
     for user in declared().users {
         let key = nkeys::KeyPair::new_user().public_key();
-        values = values.set(&format!("authorization.publicKeys.{}={{{key}}}", user.name));
+        values = values.set(&format!("mesh.authorization.publicKeys.{}={{{key}}}", user.name));
         let account = if user.name == OPERATOR { accounts::HUB } else { &user.name };
         expected[account]["users"] = json!([{ "nkey": key, "permissions": user.permissions }]);
     }
-    let rendered = Helm::find(HelmMajor::Four).await.unwrap().template("mesh", &values).unwrap();
-    let config = rendered.manifest.the("ConfigMap", "mesh-users").at("/data/users.conf").as_str().unwrap();
+    let rendered = Helm::find(HelmMajor::Four).await.unwrap().template("shop", &values).unwrap();
+    let config = rendered.manifest.the("ConfigMap", "shop-mesh-users").at("/data/users.conf").as_str().unwrap();
     assert_eq!(serde_json::from_str::<Value>(config).unwrap(), json!({ "accounts": expected }));
 }
