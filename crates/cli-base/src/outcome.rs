@@ -7,7 +7,7 @@ use crate::output::say;
 /// The exit codes section of `--help`.
 pub const EXIT_CODES: &str = "Exit codes:
   0  done, and the answer is yes
-  1  done, and the answer is no: drift, a failed check, an order that did not end as expected; or the work failed
+  1  done, and the answer is no: drift, a failed check, a replay that differs; or the work failed
   2  the command line or the files that it names cannot be used
   3  the mesh cannot be reached, or a part of it did not answer: the output is incomplete
   4  only from `replay`: it cannot tell whether your code is what makes the result differ";
