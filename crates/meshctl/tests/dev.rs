@@ -368,6 +368,17 @@ async fn every_documented_command_runs(dev: &Dev, letter: &str) {
 }
 
 #[tokio::test]
+async fn the_database_server_has_connections_for_every_replica() {
+    let project = Project::without_cargo();
+    project.write("mesh.toml", "project.name = 'p'\nservices.wide = { command = ['sleep', '600'], connections = 150 }");
+    let dev = Dev::start(&project, "dev --replicas 2 --without observer").await;
+    let database = dev.database("wide").await;
+    let most = sqlx::query_scalar("select current_setting('max_connections')::integer");
+    let most: i32 = most.fetch_one(&database).await.unwrap();
+    assert!(most > 2 * 150, "{most}");
+}
+
+#[tokio::test]
 async fn commands_report_when_no_dev_run_exists() {
     let dev = shop();
     dev.expect(0, "dev stop").await;

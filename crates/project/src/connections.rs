@@ -2,6 +2,8 @@
 
 use std::ops::RangeInclusive;
 
+use crate::Service;
+
 /// The runtime's connections beside its pool: four of the relay, and the sentinel's.
 const BESIDE_RUNTIME_POOL: u32 = 5;
 /// Beside the smallest pool, the relay has only three.
@@ -11,6 +13,8 @@ const BESIDE_LIBRARY_POOL: u32 = 1;
 const RUNTIME_POOL_MIN: u32 = 3;
 const LIBRARY_POOL_MIN: u32 = 2;
 const TOTAL_MAX: u32 = 1000;
+/// The size of either pool in a service without `connections`.
+const DEFAULT_POOL: u32 = 16;
 
 /// The sizes of one replica's pools.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -49,6 +53,18 @@ impl Pools {
     pub fn variables(self) -> impl Iterator<Item = (&'static str, String)> {
         let library = self.library.map(|size| (Self::LIBRARY_VARIABLE, size.to_string()));
         [("MESH_DATABASE_CONNECTIONS_MAX", self.runtime.to_string())].into_iter().chain(library)
+    }
+}
+
+impl Service {
+    /// An upper bound of the database connections that one replica opens with its sidecar.
+    pub fn connections_max(&self) -> u32 {
+        if !self.database {
+            return 0;
+        }
+        let defaults = Pools { runtime: DEFAULT_POOL, library: self.describe.as_ref().map(|_| DEFAULT_POOL) };
+        let Pools { runtime, library } = self.pools.unwrap_or(defaults);
+        runtime + BESIDE_RUNTIME_POOL + library.map_or(0, |pool| pool + BESIDE_LIBRARY_POOL)
     }
 }
 

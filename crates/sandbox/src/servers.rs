@@ -31,6 +31,17 @@ use crate::users::{Roles, nats_users, postgres_name};
 const RELOADED_WITHIN: std::time::Duration = std::time::Duration::from_secs(60);
 /// The NATS user that publishes captured events. No service can have this name.
 const INJECTOR: &str = "meshctl-replay";
+/// The least `max_connections`. In a small project, it leaves room for those that `dev add` brings.
+const CONNECTIONS_MIN: usize = 200;
+/// The connections beside those of the services: the observer's, the superuser's and a developer's own.
+const OTHER_CONNECTIONS: usize = 30;
+
+/// The options of a PostgreSQL that has connections for this many replicas of each service.
+pub fn postgres_options(project: &Project, replicas: usize) -> PostgresOptions {
+    let of_services: usize = project.services.iter().map(|service| service.connections_max() as usize).sum();
+    let connections = (of_services * replicas + OTHER_CONNECTIONS).max(CONNECTIONS_MIN);
+    PostgresOptions::new().setting("max_connections", connections.to_string())
+}
 
 /// The resources that all runs of a replay share. Its processes end when it is dropped, or when this process exits in any way.
 #[derive(Debug)]
@@ -99,7 +110,7 @@ impl Servers {
             }
         }
         // The data does not outlive this process, so fsync is unnecessary.
-        let mut options = PostgresOptions::new().without_fsync();
+        let mut options = postgres_options(project, 1).without_fsync();
         if !dumps.is_empty() {
             // A production database can be larger than this machine's memory.
             options = options.on_disk();

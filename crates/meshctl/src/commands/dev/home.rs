@@ -44,11 +44,11 @@ impl Home {
         self.data.is_some()
     }
 
-    /// Options of the two servers.
-    pub(super) fn server_options(&self) -> anyhow::Result<(NatsOptions, PostgresOptions)> {
+    /// Options of the two servers, which complete those in `postgres`.
+    pub(super) fn server_options(&self, postgres: PostgresOptions) -> anyhow::Result<(NatsOptions, PostgresOptions)> {
         // Use PostgreSQL's own default. The test kit's is smaller, because tests run many servers.
         let nats = NatsOptions::new();
-        let postgres = PostgresOptions::new().setting("shared_buffers", "128MB");
+        let postgres = postgres.setting("shared_buffers", "128MB");
         let Some(directory) = &self.data else { return Ok((nats, postgres)) };
         Ok((nats.directory(directory.join("nats")), postgres.directory(postgres_directory(directory)?)))
     }

@@ -19,6 +19,7 @@ use sagamesh_testkit::{Nats, NatsOptions, Postgres};
 use sandbox::network::{Network, Passage};
 use sandbox::ports::Port;
 use sandbox::replica::{FOR_EVER, Plan, Replica, drain, probes};
+use sandbox::servers;
 use sandbox::users::{create_database, nats_users, postgres_name};
 
 use super::home::Home;
@@ -69,7 +70,8 @@ impl DevMesh {
         let launches = if options.build { programs::build(project).await? } else { programs::find(project).await? };
         let home = Home::open(options.data.as_deref(), &options.logs)?;
         say("starting nats-server and PostgreSQL");
-        let (nats_options, postgres_options) = home.server_options()?;
+        let (nats_options, postgres_options) =
+            home.server_options(servers::postgres_options(project, options.replicas))?;
         let nats_options = with_users(nats_options, project, &submission);
         let (nats, postgres) = tokio::try_join!(Nats::start(nats_options), Postgres::start(postgres_options))?;
         let operator_creds = nats.creds_file(OPERATOR)?.to_owned();
