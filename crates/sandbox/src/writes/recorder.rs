@@ -40,17 +40,16 @@ impl Recorder {
 
     /// Adds what was written since the last call to `writes`, as the work of one step.
     pub(super) async fn take(&mut self, event: Uuid, handler: &str, writes: &mut Writes) -> anyhow::Result<()> {
-        let select = "select relation::bigint, before::text, after::text from mesh.written where number > $1 order by number limit $2";
+        let select = "select relation::bigint, before::text, after::text, (select max(number) from mesh.written)
+                      from mesh.written where number > $1 order by number limit $2";
         let select = sqlx::query_as(select).bind(self.read).bind(i64::try_from(NOTES_MAX)?);
-        let notes: Vec<(i64, Option<String>, Option<String>)> = select.fetch_all(&mut self.connection).await?;
-        if notes.is_empty() {
-            return Ok(());
-        }
-        self.skip().await?;
+        let notes: Vec<(i64, Option<String>, Option<String>, i64)> = select.fetch_all(&mut self.connection).await?;
+        let Some((.., last)) = notes.first() else { return Ok(()) };
+        self.read = *last;
         for table in &self.tables {
             let of_table = notes.iter().filter(|(relation, ..)| *relation == table.id);
             for Change { before, after } in
-                changes::net(of_table.map(|(_, before, after)| (before.as_deref(), after.as_deref())))
+                changes::net(of_table.map(|(_, before, after, _)| (before.as_deref(), after.as_deref())))
             {
                 let parse = |row: Option<&str>| row.map(|row| Json::parse(row.as_bytes())).transpose();
                 let Some(row) =

@@ -13,6 +13,8 @@ use crate::base::patience;
 /// How long the relay may take to publish the events of one step.
 const PUBLISHED_WITHIN: Duration = Duration::from_secs(20);
 const POLL: Duration = Duration::from_millis(2);
+/// The relay usually needs less time than the shortest sleep takes, so for this long each poll follows the last at once.
+const EAGER_FOR: Duration = Duration::from_millis(5);
 
 /// Whether this process is in a sandbox.
 ///
@@ -51,6 +53,8 @@ pub(super) async fn published(pool: &PgPool) -> anyhow::Result<()> {
             "the relay cannot publish {}: {why}",
             row.event_type
         );
-        tokio::time::sleep(POLL).await;
+        if since.elapsed() >= EAGER_FOR {
+            tokio::time::sleep(POLL).await;
+        }
     }
 }

@@ -10,8 +10,11 @@ use sqlx::{AssertSqlSafe, Connection, PgConnection};
 const PREPARE: &str = r"
     set track_counts = off;
     create temporary view watched as
-        select relid, coalesce(pg_partition_root(relid), relid::regclass) as root from pg_stat_user_tables
-        where (schemaname <> 'mesh' or relname = 'saga_state') and schemaname not like 'pg\_%' and relname <> '_sqlx_migrations';
+        -- This is read after every step. `pg_stat_user_tables` has the same tables, but joins and groups all their indexes.
+        select c.oid as relid, coalesce(pg_partition_root(c.oid), c.oid::regclass) as root
+        from pg_class c join pg_namespace n on n.oid = relnamespace
+        where relkind in ('r', 'm', 'p') and nspname not like 'pg\_%' and nspname <> 'information_schema'
+          and (nspname <> 'mesh' or relname = 'saga_state') and relname <> '_sqlx_migrations';
     create function mesh.report_counters() returns trigger language plpgsql
         as 'begin perform pg_stat_force_next_flush(); return null; end';
     do $$
