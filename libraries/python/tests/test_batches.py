@@ -528,7 +528,7 @@ def test_the_first_request_of_a_burst_waits_for_the_others_only_soon_after_a_lar
             now += pause
             burst = asyncio.gather(*(request() for _ in range(length)))
             await asyncio.sleep(0)
-            now += 0.02
+            now += 0.012
             await burst
 
     asyncio.run(bursts())

@@ -89,7 +89,8 @@ impl<M> Gathering<M> {
         state.arrivals += 1;
         let arrival = state.arrivals;
         state.waiting.insert(arrival, member);
-        if state.has_enough() {
+        // No other number changes what the leader decides.
+        if [state.sharing.enough(), state.sharing.size()].contains(&state.waiting.len()) {
             self.changed.notify_one();
         }
         Place { gathering: self, arrival }

@@ -156,7 +156,7 @@ impl Sharing {
     pub(crate) fn began(&mut self, size: usize, now: Instant) -> Run {
         let usual = self.overhead.min(BUDGET_MAX) + self.each().min(BUDGET_MAX) * count(size);
         let overdue_at = now + BUDGET_MIN + usual * 3;
-        self.surge.batch_began(size, now);
+        self.surge.transaction_began(size, self.overhead, now);
         self.latest = Run(self.latest.0 + 1);
         self.running
             .insert(self.latest, Running { begun: now, overdue_at, began_beside_another: !self.running.is_empty() });

@@ -58,6 +58,8 @@ class Batcher(Generic[M]):
         if now < self._lingers_until and len(self._waiting) < self._sharing.enough():
             self._set_timer(loop, self._lingers_until)
             return
+        # The burst has come, so those that its first batch leaves over wait for nothing but that batch.
+        self._lingers_until = 0.0
         while self._waiting and (size := self._sharing.start(len(self._waiting), now)):
             group = {request: self._waiting.pop(request) for request in list(islice(self._waiting, size))}
             run = self._sharing.began(size, now)

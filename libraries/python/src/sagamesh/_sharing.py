@@ -18,10 +18,13 @@ _SINGLES = 8
 _AFTER_CONTENTION = 128
 # A batch of this size shows a surge.
 _SURGE_SIZE = 24
+# A smaller batch shows one too if a transaction's overhead is above this, as it is on cores that are full.
+_COSTLY_OVERHEAD = 0.015
+_COSTLY_SURGE_SIZE = 4
 _SURGE_LASTS = 1
 # The limits of the wait for the rest of a burst.
 _LINGER_MIN = 0.003
-_LINGER_MAX = 0.015
+_LINGER_MAX = 0.05
 # A larger batch would save little, and would leave the services after this one idle meanwhile.
 _BATCH_ENOUGH = 64
 
@@ -80,8 +83,12 @@ class Sharing:
         usual = min(self._overhead, _BUDGET_MAX) + min(self._each(), _BUDGET_MAX) * size
         self._latest = Run(now, now + _BUDGET_MIN + usual * 3, is_concurrent=bool(self._running))
         self._running.add(self._latest)
-        if size >= _SURGE_SIZE:
+        is_costly = size >= _COSTLY_SURGE_SIZE and self._overhead > _COSTLY_OVERHEAD
+        if size >= _SURGE_SIZE or is_costly:
             self._surge_ends_at = now + _SURGE_LASTS
+        elif size == 1:
+            # No burst has come, so the next lone request should not wait for one.
+            self._surge_ends_at = float("-inf")
         return self._latest
 
     def ended(self, run: Run, handler_seconds: list[float] | None, now: float) -> None:

@@ -18,10 +18,13 @@ const SINGLES = 8;
 const AFTER_CONTENTION = 128;
 /** A batch of this size shows a surge. */
 const SURGE_SIZE = 24;
+/** A smaller batch shows one too if a transaction's overhead is above this, as it is on cores that are full. */
+const COSTLY_OVERHEAD_MS = 15;
+const COSTLY_SURGE_SIZE = 4;
 const SURGE_MS = 1000;
 /** The limits of the wait for the rest of a burst. */
 const LINGER_MIN_MS = 3;
-const LINGER_MAX_MS = 15;
+const LINGER_MAX_MS = 50;
 /** A larger batch would save little, and would leave the services after this one idle meanwhile. */
 const BATCH_ENOUGH = 64;
 
@@ -89,7 +92,10 @@ export class Sharing {
     // If several are running, they are marked already.
     if (this.#running.size === 1) for (const other of this.#running) other.isConcurrent = true;
     this.#running.add(run);
-    if (size >= SURGE_SIZE) this.#surgeEndsAt = now + SURGE_MS;
+    const isCostly = size >= COSTLY_SURGE_SIZE && this.#overheadMs > COSTLY_OVERHEAD_MS;
+    if (size >= SURGE_SIZE || isCostly) this.#surgeEndsAt = now + SURGE_MS;
+    // No burst has come, so the next lone request should not wait for one.
+    if (size === 1) this.#surgeEndsAt = -Infinity;
     return run;
   }
 
