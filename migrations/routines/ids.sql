@@ -54,9 +54,10 @@ begin
 end
 $$;
 
--- Whether text is a UUID in its usual form. A regular expression with bounded repetitions takes several times as long.
+-- Whether text is a UUID in its usual form. `translate`, or a regular expression with bounded repetitions, takes three times as long.
 create or replace function mesh.is_hyphenated_uuid(spelled text) returns boolean language sql immutable
-return spelled collate "C" like '________-____-____-____-____________' and translate(spelled, '0123456789abcdefABCDEF', '') = '----';
+return spelled collate "C" like '________-____-____-____-____________'
+       and spelled collate "C" ~ '^[0-9a-fA-F]+-[0-9a-fA-F]+-[0-9a-fA-F]+-[0-9a-fA-F]+-[0-9a-fA-F]+$';
 
 -- Null for any text that `envelope` does not take for a UUID. PostgreSQL's own cast takes other spellings.
 create or replace function mesh.parse_uuid(spelled text) returns uuid language plpgsql immutable strict

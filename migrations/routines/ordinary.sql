@@ -161,9 +161,10 @@ declare
     ticket      constant jsonb := nullif(current_setting('mesh.delivery', true), '');
     applied     constant text := mesh.apply_ordinary(work);
     saga_name   constant text := ticket #>> '{step,saga}';
-    own_key     constant text := outcome::json ->> 'key';
-    new_state   constant json := outcome::json -> 'state';
-    has_ended   constant boolean := outcome::json ->> 'ended';
+    saga_left   constant json := outcome;
+    own_key     constant text := saga_left ->> 'key';
+    new_state   constant json := saga_left -> 'state';
+    has_ended   constant boolean := saga_left ->> 'ended';
     is_ordinary boolean := json_typeof(new_state) = 'object';
     fields      text[];
 begin
@@ -183,13 +184,13 @@ begin
         on conflict do nothing;
         if found then
             update mesh.saga_state s
-            set state = new_state, version = (outcome::json ->> 'version')::integer, steps = s.steps + 1, keyed_by_field = fields,
+            set state = new_state, version = (saga_left ->> 'version')::integer, steps = s.steps + 1, keyed_by_field = fields,
                 quiet_from = case when has_ended then now() end
             where s.saga = saga_name and s.key = own_key;
             return applied;
         end if;
     end if;
-    perform mesh.save_sagas(array[mesh.claimed_step()], array[outcome::json]);
+    perform mesh.save_sagas(array[mesh.claimed_step()], array[saga_left]);
     return applied;
 end
 $$;

@@ -103,7 +103,8 @@ declare
     problem text;
 begin
     with step as materialized (
-        select ticket, saga_left is not null as has_run, n.state as new_state, n.version as new_version, n.ended, s.*
+        select ticket, saga_left is not null as has_run, n.state as new_state, n.version as new_version, n.ended, s.*,
+               case when n.ended then mesh.spellings(s.key) end as spellings
         from unnest(tickets, sagas) as _ (ticket, saga_left)
         left join json_to_record(saga_left) as n (key text, state json, version integer, ended boolean) on true
         left join lateral (select * from mesh.saga_state s
@@ -117,7 +118,7 @@ begin
         on conflict do nothing
     ), cancelled as (
         delete from mesh.scheduled s using step
-        where step.ended and step.quiet_from is null and s.partition_key = any (mesh.spellings(step.key) || (ticket #>> '{step,key}'))
+        where step.ended and step.quiet_from is null and s.partition_key = any (step.spellings || (ticket #>> '{step,key}'))
           and ticket #> '{step,subscribers}' ? split_part(split_part(s.emitter, '@', 1), '/', 2) and s.cause_id <> (ticket ->> 'id')::uuid
         returning s.id
     ), saved as (
@@ -125,7 +126,7 @@ begin
         set state = new_state, version = new_version, steps = s.steps + 1,
             quiet_from = case when ended then greatest(now(), (
                 select max(due_at) from mesh.scheduled
-                where partition_key = any (mesh.spellings(s.key)) and id not in (select id from cancelled))) end,
+                where partition_key = any (step.spellings) and id not in (select id from cancelled))) end,
             keyed_by_field = case when ended then array(select jsonb_array_elements_text(ticket #> '{step,keyed_by_field}')) end
         from step where (s.saga, s.key) = (step.saga, step.key) and new_state is not null
     ), blank as (
