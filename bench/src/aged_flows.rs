@@ -12,14 +12,12 @@ use std::collections::BTreeSet;
 use anyhow::{Context, ensure};
 use clap::Args;
 use serde::Deserialize;
-use serde_json::Value;
 
-use crate::report::{Goal, Report, Series};
+use crate::report::{Report, Series};
 use history::History;
 use rig::{AgedMesh, Run};
 
 const STUCK: [&str; 4] = ["flows", "stuck", "--since", "14d"];
-const CHART_VALUES: &str = include_str!("../../helm/mesh/values.yaml");
 
 /// The size of the aged mesh.
 #[derive(Debug, Clone, Copy, PartialEq, Args)]
@@ -39,27 +37,23 @@ struct Measured {
 }
 
 pub(crate) async fn measure(report: &mut Report, runs: usize, Size { events }: Size) -> anyhow::Result<()> {
-    let toolbox = toolbox_mib()?;
     report.section(&format!(
         "Aged flows: {events} events in the stream and {} resting flows from 400 days, against a tenth of both",
         events / 10
     ));
     let tenth = on_mesh(events / 10, runs).await?;
     let aged = on_mesh(events, runs).await?;
-    for (name, tenth, aged, slowdown, memory) in [
-        ("stuck", tenth.stuck, aged.stuck, Some(Goal::AtMost(3.0)), 200.0),
-        ("show", tenth.show, aged.show, Some(Goal::AtMost(3.0)), 200.0),
-        ("stuck without the observer", tenth.without_observer, aged.without_observer, None, toolbox),
+    for (name, tenth, aged) in [
+        ("stuck", tenth.stuck, aged.stuck),
+        ("show", tenth.show, aged.show),
+        ("stuck without the observer", tenth.without_observer, aged.without_observer),
     ] {
         let tenth_seconds = Series::of(format!("{name}, a tenth, s"), tenth.iter().map(|run| run.seconds));
         let aged_seconds = Series::of(format!("{name}, aged, s"), aged.iter().map(|run| run.seconds));
         report.series(&tenth_seconds);
         report.series(&aged_seconds);
-        if let Some(goal) = slowdown {
-            report.ratio(&format!("{name}, aged / a tenth"), &aged_seconds, &tenth_seconds, goal);
-        }
-        report
-            .value(&Series::of(format!("{name}, aged, MiB"), aged.iter().map(|run| run.peak_mib)), Goal::Under(memory));
+        report.ratio(&format!("{name}, aged / a tenth"), &aged_seconds, &tenth_seconds);
+        report.series(&Series::of(format!("{name}, aged, MiB"), aged.iter().map(|run| run.peak_mib)));
     }
     Ok(())
 }
@@ -92,11 +86,4 @@ async fn on_mesh(events: u32, runs: usize) -> anyhow::Result<Measured> {
     measured.without_observer.push(stuck().await?.0);
     mesh.stop().await?;
     Ok(measured)
-}
-
-/// The memory limit of the chart's toolbox.
-fn toolbox_mib() -> anyhow::Result<f64> {
-    let values: Value = serde_saphyr::from_str(CHART_VALUES)?;
-    let limit = values["toolbox"]["resources"]["limits"]["memory"].as_str().and_then(|it| it.strip_suffix("Mi"));
-    Ok(limit.context("the chart gives the toolbox no limit in Mi")?.parse()?)
 }

@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use anyhow::ensure;
 
-use crate::report::{Goal, Report, Series};
+use crate::report::{Report, Series};
 
 /// Times `explore --races` on the demo requests of what `meshctl init` writes. The time includes the demo and the sandbox's start.
 pub(crate) fn templates(report: &mut Report, runs: usize) -> anyhow::Result<()> {
@@ -21,7 +21,7 @@ pub(crate) fn templates(report: &mut Report, runs: usize) -> anyhow::Result<()> 
         for _ in 0..runs {
             seconds.push(meshctl(&["explore", "--races", "--strict", "--no-build", "--project", &project])?);
         }
-        report.value(&seconds, Goal::Under(45.0));
+        report.series(&seconds);
     }
     Ok(())
 }

@@ -1,6 +1,6 @@
-//! The benchmarks. Each prints its medians with their ranges, and whether they meet their goals.
+//! The benchmarks. Each prints its medians with their ranges.
 //!
-//! The published figures are those of `sagas` and `idle` with their defaults.
+//! The published figures are those of `sagas` and `latency` with their defaults.
 
 mod aged_flows;
 mod cargo;
@@ -24,9 +24,10 @@ use anyhow::Context;
 use clap::{Parser, Subcommand};
 
 use crate::report::Report;
-use crate::sagas::Sagas;
 use crate::sagas::aged::Aged;
+use crate::sagas::curve::Curves;
 use crate::sagas::idle::{self, Idle};
+use crate::sagas::latency::Latency;
 
 /// Chooses between the pinned servers and those on the `PATH`.
 const SERVERS: &str = "TESTKIT_SERVERS";
@@ -51,11 +52,13 @@ struct Arguments {
 
 #[derive(Debug, Clone, PartialEq, Subcommand)]
 enum Benchmark {
-    /// Whole sagas on the mesh in each language, on Restate and on DBOS
-    Sagas(Sagas),
+    /// Sagas a second against their latency, on the mesh in each language, on Restate and on DBOS
+    Sagas(Curves),
+    /// The latency of the same systems at a low, steady rate
+    Latency(Latency),
     /// The first saga after an idle minute against the usual latency, in each language
     Idle(Idle),
-    /// One system of `sagas` or `aged`, inside its network namespace
+    /// One system of `sagas`, `latency` or `aged`, inside its network namespace
     #[command(hide = true)]
     Trial(sagas::job::Child),
     /// The systems of `idle`, inside their network namespace
@@ -69,7 +72,7 @@ enum Benchmark {
     Aged(Aged),
     /// `flows stuck` and `flows show` after 400 days, against a tenth of that history
     AgedFlows(aged_flows::Size),
-    /// Write the tables of README.md and docs/performance.md from docs/performance/results.json
+    /// Write the picture and the tables of README.md and docs/performance.md from docs/performance/results.json
     Page,
 }
 
@@ -102,12 +105,13 @@ async fn run() -> anyhow::Result<()> {
         Benchmark::Page => return page::write(),
         Benchmark::Trial(child) => return sagas::trial::run_child(&child).await,
         Benchmark::Pauses(child) => return idle::run_child(&child).await,
-        Benchmark::Sagas(sagas) => sagas.measure(&mut report, runs).await?,
+        Benchmark::Sagas(curves) => curves.measure(&mut report, runs).await?,
+        Benchmark::Latency(latency) => latency.measure(&mut report, runs).await?,
         Benchmark::Idle(idle) => idle.measure(&mut report, runs).await?,
         Benchmark::Stream(size) => stream::measure(&mut report, runs, size).await?,
         Benchmark::ExploreTemplates => explore::templates(&mut report, runs)?,
         Benchmark::Aged(aged) => aged.measure(&mut report, runs).await?,
         Benchmark::AgedFlows(size) => aged_flows::measure(&mut report, runs, size).await?,
     }
-    report.finish().await
+    report.save().await
 }

@@ -1,5 +1,6 @@
-//! Generates the tables of `README.md` and `docs/performance.md` from the results file.
+//! Generates the picture and the tables of `README.md` and `docs/performance.md` from the results file.
 
+mod picture;
 mod tables;
 
 use std::path::{Path, PathBuf};
@@ -18,12 +19,12 @@ pub(crate) fn write() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// The path of each page, and the text that it should have.
-fn pages() -> anyhow::Result<[(PathBuf, String); 2]> {
+/// The path of each file, and the text that it should have.
+fn pages() -> anyhow::Result<[(PathBuf, String); 3]> {
     let checkout = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
     let Results { benchmarks } = Results::read(&checkout.join("docs/performance/results.json"))?;
     let sagas = benchmarks.get("Sagas").context("the results have no sagas")?;
-    let idle = benchmarks.get("Idle").map(tables::all_figures).unwrap_or_default();
+    let latency = benchmarks.get("Latency").context("the results have no latency")?;
     let page = |file: &str, parts: &[(&str, String)]| {
         let path = checkout.join(file);
         let mut text = std::fs::read_to_string(&path).with_context(|| format!("cannot read {file}"))?;
@@ -32,9 +33,11 @@ fn pages() -> anyhow::Result<[(PathBuf, String); 2]> {
         }
         anyhow::Ok((path, text))
     };
+    let figures = [("sagas", tables::curves(sagas)), ("latency", tables::all_figures(latency))];
     Ok([
         page("README.md", &[("sagas", tables::headlines(sagas))])?,
-        page("docs/performance.md", &[("sagas", tables::all_figures(sagas)), ("idle", idle)])?,
+        page("docs/performance.md", &figures)?,
+        (checkout.join("docs/images/sagas.svg"), picture::draw(sagas)),
     ])
 }
 

@@ -1,4 +1,4 @@
-//! Collects and prints results: medians with their spread, ratios within a run, and whether each goal is met.
+//! Collects and prints results: medians with their spread, and ratios within a run.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -15,21 +15,6 @@ pub(crate) struct Series {
     values: Vec<Option<f64>>,
 }
 
-/// A bound that a figure must meet.
-#[derive(Debug, Clone, Copy)]
-pub(crate) enum Goal {
-    AtLeast(f64),
-    AtMost(f64),
-    Under(f64),
-}
-
-/// A second, more ambitious goal. Missing it is no failure.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Aim {
-    pub(crate) goal: String,
-    pub(crate) holds: bool,
-}
-
 /// One line of a result.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Figure {
@@ -39,12 +24,6 @@ pub(crate) struct Figure {
     pub(crate) max: f64,
     /// One for each run that measured it, in their order.
     pub(crate) runs: Vec<f64>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) goal: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) holds: Option<bool>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) aim: Option<Aim>,
 }
 
 /// The results of one benchmark.
@@ -60,7 +39,7 @@ pub(crate) struct Section {
 /// The results file: the latest results of each benchmark.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Results {
-    /// By the benchmark's name: `Sagas`, `Idle`.
+    /// By the benchmark's name: `Sagas`, `Latency`.
     pub(crate) benchmarks: BTreeMap<String, Section>,
 }
 
@@ -93,40 +72,13 @@ impl Series {
         Self { name: name.to_owned(), values }
     }
 
-    fn figure(&self, goal: Option<Goal>) -> Figure {
+    fn figure(&self) -> Figure {
         let runs: Vec<f64> = self.values.iter().flatten().copied().collect();
         let mut sorted = runs.clone();
         sorted.sort_by(f64::total_cmp);
         let at = |index: usize| sorted.get(index).copied().unwrap_or(f64::NAN);
         let median = f64::midpoint(at(sorted.len().saturating_sub(1) / 2), at(sorted.len() / 2));
-        Figure {
-            name: self.name.clone(),
-            median,
-            min: at(0),
-            max: at(sorted.len().saturating_sub(1)),
-            runs,
-            goal: goal.map(Goal::text),
-            holds: goal.map(|goal| goal.holds(median)),
-            aim: None,
-        }
-    }
-}
-
-impl Goal {
-    fn holds(self, value: f64) -> bool {
-        match self {
-            Self::AtLeast(goal) => value >= goal,
-            Self::AtMost(goal) => value <= goal,
-            Self::Under(goal) => value < goal,
-        }
-    }
-
-    fn text(self) -> String {
-        match self {
-            Self::AtLeast(goal) => format!("at least {goal}"),
-            Self::AtMost(goal) => format!("at most {goal}"),
-            Self::Under(goal) => format!("under {}", (goal * 100.0).round() / 100.0),
-        }
+        Figure { name: self.name.clone(), median, min: at(0), max: at(sorted.len().saturating_sub(1)), runs }
     }
 }
 
@@ -143,61 +95,26 @@ impl Report {
         self.sections.push((name.to_owned(), Section { title: title.to_owned(), ..Section::default() }));
     }
 
-    /// The ratio of each run, with its goal.
-    pub(crate) fn ratio(&mut self, name: &str, over: &Series, under: &Series, goal: Goal) {
-        self.add(Series::ratio(name, over, under).figure(Some(goal)));
-    }
-
-    /// The ratio of each run, with a required goal and a stretch goal.
-    pub(crate) fn ratio_with_aim(&mut self, name: &str, over: &Series, under: &Series, must: Goal, aim: Goal) {
-        let figure = Series::ratio(name, over, under).figure(Some(must));
-        self.add(Figure { aim: Some(Aim { goal: aim.text(), holds: aim.holds(figure.median) }), ..figure });
-    }
-
-    /// The ratio of each run, without a goal.
-    pub(crate) fn plain_ratio(&mut self, name: &str, over: &Series, under: &Series) {
-        self.add(Series::ratio(name, over, under).figure(None));
-    }
-
-    /// A series with an absolute goal.
-    pub(crate) fn value(&mut self, series: &Series, goal: Goal) {
-        self.add(series.figure(Some(goal)));
+    /// The ratio of each run.
+    pub(crate) fn ratio(&mut self, name: &str, over: &Series, under: &Series) {
+        self.series(&Series::ratio(name, over, under));
     }
 
     pub(crate) fn series(&mut self, series: &Series) {
-        self.add(series.figure(None));
-    }
-
-    fn add(&mut self, figure: Figure) {
+        let figure = series.figure();
         if figure.runs.is_empty() {
             return;
         }
-        let Figure { name, median, min, max, goal, holds, aim, .. } = &figure;
-        let verdict = match (goal, holds) {
-            (Some(goal), Some(true)) => format!("  goal {goal}: holds"),
-            (Some(goal), _) => format!("  goal {goal}: MISSED"),
-            (None, _) => String::new(),
-        };
-        let aim = match aim {
-            Some(Aim { goal, holds }) => format!("; aim {goal}: {}", if *holds { "reached" } else { "not reached" }),
-            None => String::new(),
-        };
-        println!("  {name:<72} {median:>10.2}  ({min:.2} - {max:.2}){verdict}{aim}");
+        let Figure { name, median, min, max, .. } = &figure;
+        println!("  {name:<72} {median:>10.2}  ({min:.2} - {max:.2})");
         if let Some((_, section)) = self.sections.last_mut() {
             section.figures.push(figure);
         }
     }
 
+    #[cfg(test)]
     pub(crate) fn figures(&self) -> impl Iterator<Item = &Figure> {
         self.sections.iter().flat_map(|(_, section)| &section.figures)
-    }
-
-    pub(crate) async fn finish(self) -> anyhow::Result<()> {
-        let missed = self.figures().filter(|figure| figure.holds == Some(false)).count();
-        if missed > 0 {
-            println!("\nGoals missed: {missed}");
-        }
-        self.save().await
     }
 
     /// Writes the results to the file, replacing earlier results of the same benchmarks.
@@ -216,6 +133,11 @@ impl Report {
 }
 
 impl Section {
+    /// The figure named `system: measure`.
+    pub(crate) fn cell(&self, system: &str, measure: &str) -> Option<&Figure> {
+        self.figures.iter().find(|figure| figure.name.split_once(": ") == Some((system, measure)))
+    }
+
     /// Says what was measured, how often, and on which build and machine.
     pub(crate) fn caption(&self) -> String {
         let Self { title, build, machine, figures, .. } = self;

@@ -1,31 +1,51 @@
 //! Writes results as Markdown tables. A figure named `system: measure` is a cell, and any other is a ratio between systems.
 
 use crate::report::{Figure, Section};
+use crate::sagas::curve::{self, IN_FLIGHT, Point, THROUGHPUT};
 use crate::sagas::kind::Kind;
 
-/// The rows of the README: a system, what it changes from a new project's defaults, and its rivals.
-const HEADLINES: [(Kind, &str, &[Kind]); 4] = [
-    (Kind::PythonSteps, "none: a new project's defaults", &[Kind::DbosPython, Kind::DbosThreeServices]),
-    (Kind::TypescriptSteps, "requests share transactions", &[Kind::Restate, Kind::RestateThreeServices]),
-    (Kind::Mesh, "requests share transactions", &[Kind::RestateRust, Kind::DbosRust]),
-    (Kind::MeshDeferred, "the same, and `tx.defer`", &[]),
+/// A row of the README.
+struct Headline {
+    system: Kind,
+    /// What it changes from a new project's defaults.
+    tuning: &'static str,
+    /// The faster one, where a language has two.
+    rival: Kind,
+}
+
+const HEADLINES: [Headline; 4] = [
+    Headline { system: Kind::Mesh, tuning: "requests share transactions", rival: Kind::RestateRust },
+    Headline { system: Kind::MeshDeferred, tuning: "the same, and `tx.defer`", rival: Kind::RestateRust },
+    Headline { system: Kind::TypescriptSteps, tuning: "requests share transactions", rival: Kind::Restate },
+    Headline { system: Kind::PythonSteps, tuning: "none: a new project's defaults", rival: Kind::DbosPython },
 ];
 
 /// The medians of the README's systems, as far as they were measured.
 pub(super) fn headlines(sagas: &Section) -> String {
-    let medians = |system: Kind| {
-        let median = |measure| Some(cell(sagas, system.name(), measure)?.median);
-        median("sagas/s, saturated").zip(median("p50 at 10/s, ms"))
-    };
-    let described =
-        |rival: &Kind| medians(*rival).map(|(rate, p50)| format!("{}: {rate:.0}, {p50:.0} ms", rival.name()));
     let mut text =
-        "\n| services | tuning | sagas a second | p50 latency at 10 a second | for comparison |\n".to_owned();
-    text += "|---|---|--:|--:|---|\n";
-    for (system, options, rivals) in HEADLINES {
-        let Some((rate, p50)) = medians(system) else { continue };
-        let comparison = Vec::from_iter(rivals.iter().filter_map(described)).join("; ");
-        text += &format!("| {} | {options} | {rate:.0} | {p50:.0} ms | {comparison} |\n", system.name());
+        "\n| three services | tuning | sagas a second | against one process |\n|---|---|--:|---|\n".to_owned();
+    for Headline { system, tuning, rival } in HEADLINES {
+        let Some(throughput) = sagas.cell(system.name(), THROUGHPUT) else { continue };
+        let name = system.ratio_name(THROUGHPUT, rival);
+        let Some(ratio) = sagas.figures.iter().find(|figure| figure.name == name) else { continue };
+        let comparison = format!("{:.1} times {}", ratio.median, rival.name());
+        text += &format!("| {} | {tuning} | {:.0} | {comparison} |\n", system.name(), throughput.median);
+    }
+    text
+}
+
+/// The figures of each system's best point and the ratios, and then the medians of all points.
+pub(super) fn curves(sagas: &Section) -> String {
+    let is_of_a_point = |figure: &Figure| system_and_measure(figure).is_some_and(|(_, it)| curve::is_of_a_point(it));
+    let mut best = sagas.clone();
+    best.figures.retain(|figure| !is_of_a_point(figure));
+    let mut text = all_figures(&best);
+    let columns = IN_FLIGHT.map(|count| format!("{count} in flight")).join(" | ");
+    text += &format!("\n| sagas/s; p50 and p99 in ms | {columns} |\n|---|{}\n", "--:|".repeat(IN_FLIGHT.len()));
+    for system in distinct(sagas.figures.iter().filter_map(system_and_measure).map(|(system, _)| system)) {
+        let described = |Point { throughput, p50, p99 }| format!("{throughput:.0}; {p50:.0}, {p99:.0}");
+        let row = IN_FLIGHT.map(|count| Point::read(sagas, system, count).map(described).unwrap_or_default());
+        text += &format!("| {system} | {} |\n", row.join(" | "));
     }
     text
 }
@@ -37,7 +57,7 @@ pub(super) fn all_figures(section: &Section) -> String {
     let mut text = format!("\n{}\n\n", section.caption());
     text += &format!("| | {} |\n|---|{}\n", measures.join(" | "), "--:|".repeat(measures.len()));
     for system in distinct(cells().map(|(system, _)| system)) {
-        let row = measures.iter().map(|measure| cell(section, system, measure).map(with_range).unwrap_or_default());
+        let row = measures.iter().map(|measure| section.cell(system, measure).map(with_range).unwrap_or_default());
         text += &format!("| {system} | {} |\n", Vec::from_iter(row).join(" | "));
     }
     let ratios: Vec<_> = section.figures.iter().filter(|figure| system_and_measure(figure).is_none()).collect();
@@ -50,10 +70,6 @@ pub(super) fn all_figures(section: &Section) -> String {
 
 fn system_and_measure(figure: &Figure) -> Option<(&str, &str)> {
     figure.name.split_once(": ")
-}
-
-fn cell<'a>(section: &'a Section, system: &str, measure: &str) -> Option<&'a Figure> {
-    section.figures.iter().find(|figure| system_and_measure(figure) == Some((system, measure)))
 }
 
 /// The names in the order of their first appearance.

@@ -9,13 +9,13 @@ use anyhow::Context;
 use futures_util::future::try_join_all;
 use serde::{Deserialize, Serialize};
 
-use super::STEADY_RATE;
 use super::choreography::Choreography;
 use super::job::{self, Child};
 use super::kind::Kind;
+use super::latency::STEADY_RATE;
 use super::load::{Generator, Pace, Step};
 use crate::orders::Workload;
-use crate::report::{Goal, Report, Series};
+use crate::report::{Report, Series};
 
 const SYSTEMS: [Kind; 3] = [Kind::Mesh, Kind::TypescriptSteps, Kind::PythonSteps];
 const STEADY: Step = Step { pace: Pace::PerSecond(STEADY_RATE as f64), seconds: 5.0 };
@@ -62,7 +62,7 @@ impl Idle {
             let first = Series::of(format!("{name}: first saga, ms"), after_pauses);
             report.series(&usual);
             report.series(&first);
-            report.ratio(&format!("{name}: first saga / p50"), &first, &usual, Goal::AtMost(2.0));
+            report.ratio(&format!("{name}: first saga / p50"), &first, &usual);
         }
         Ok(())
     }

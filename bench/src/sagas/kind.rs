@@ -15,7 +15,7 @@ pub(crate) enum Kind {
     DbosRust,
     /// The services in Rust on a cluster of three NATS servers
     MeshThreeServers,
-    /// The services in Rust with the row of stock recorded as each reservation finds it; runs only when it is named
+    /// The services in Rust with the row of stock recorded as each reservation finds it
     MeshRowsAsFound,
     /// The TypeScript services with the steps of sagas in place of subscribers
     TypescriptSteps,
@@ -76,6 +76,11 @@ impl Kind {
             Self::DbosThreeServices => "DBOS in three services",
             Self::Python => "Python",
         }
+    }
+
+    /// The name of the ratio of this system's `measure` to another's.
+    pub(crate) fn ratio_name(self, measure: &str, other: Self) -> String {
+        format!("{measure}, {} / {}", self.name(), other.name())
     }
 
     pub(super) fn family(self) -> Family {

@@ -9,7 +9,7 @@ use super::age::{Age, Upkeep};
 use super::choreography::Choreography;
 use super::job::{self, Child};
 use super::kind::Kind;
-use super::load::{Generator, Step};
+use super::load::{Generator, Pace, Step};
 use super::orchestrator::Orchestrator;
 use super::packages::Packages;
 use super::phase::Phase;
@@ -21,6 +21,8 @@ use crate::orders::Workload;
 const SLACK: Duration = Duration::from_secs(240);
 /// The same for a trial that first writes a history.
 const AGED_SLACK: Duration = Duration::from_secs(900);
+/// The pause before a steady phase, in which a system finishes the upkeep that the load before has caused.
+const CALM: Duration = Duration::from_secs(3);
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Trial {
@@ -79,6 +81,9 @@ impl Trial {
         generator.run(self.warm_up).await.context("in the warm-up")?;
         let mut phases = Vec::new();
         for &step in &self.steps {
+            if matches!(step.pace, Pace::PerSecond(_)) {
+                tokio::time::sleep(CALM).await;
+            }
             if self.statements {
                 statements::reset(&databases.server).await?;
             }
