@@ -7,7 +7,7 @@ use crate::sagas::kind::Kind;
 /// A row of the README.
 struct Headline {
     system: Kind,
-    /// What it changes from a new project's defaults.
+    /// Its options beyond a new project's defaults.
     tuning: &'static str,
     /// The faster one, where a language has two.
     rival: Kind,

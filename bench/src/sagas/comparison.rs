@@ -41,7 +41,7 @@ pub(super) struct Comparison {
     setup: Setup,
 }
 
-/// What a benchmark measures.
+/// The load and the systems of a benchmark.
 pub(super) struct Plan {
     /// The benchmark's name, a colon, and its load.
     pub(super) title: String,
