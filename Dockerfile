@@ -4,7 +4,7 @@
 #   target/image/amd64/orders        a program
 #   target/image/ca-certificates.crt the authorities, as a distribution has them in /etc/ssl/certs
 #
-#   docker build --build-arg PROGRAM=orders --tag sagamesh/orders:0.5.0 .
+#   docker build --build-arg PROGRAM=orders --tag sagamesh/orders:0.6.0 .
 #
 # There is no C library beside the program, and none is needed to resolve names: since 2.34 that of GNU reads /etc/hosts and asks the
 # servers of /etc/resolv.conf from within a static program. Whoever runs the container writes both files.

@@ -1,3 +1,3 @@
 // The release of this library, which `meshctl sync` and `meshctl doctor` compare with the sidecar's.
 
-export const VERSION = "0.5.0";
+export const VERSION = "0.6.0";

@@ -24,7 +24,7 @@ from ._secrets import Secrets
 
 PROTOCOL = 1
 # The release of this library, which `meshctl sync` and `meshctl doctor` compare with the sidecar's.
-VERSION = "0.5.0"
+VERSION = "0.6.0"
 
 
 class Registry(Generic[Db]):
