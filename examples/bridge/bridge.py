@@ -22,8 +22,8 @@ class ParcelScanned(Event, service="parcels", key="parcel", entry=True, end=True
     depot: str = Field(max_length=40, description="The depot's code.")
 
 
-mesh = Service("parcels", Psycopg(), schema="bridge.sql")
-scans = mesh.publisher("scans", ParcelScanned)
+service = Service("parcels", Psycopg(), schema="bridge.sql")
+scans = service.publisher("scans", ParcelScanned)
 
 
 def take(db: psycopg.Connection[Any], sequence: int, body: bytes) -> None:
@@ -65,4 +65,4 @@ def follow_or_exit() -> None:
 if __name__ == "__main__":
     if not sys.argv[1:]:  # Not for `describe` and `migrate`.
         Thread(target=follow_or_exit, daemon=True).start()
-    mesh.main()
+    service.main()

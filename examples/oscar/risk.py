@@ -7,13 +7,13 @@ from events import OrderApproved, OrderPlaced, OrderRefused
 
 PENCE_MAX = 10_000
 
-mesh = Service("risk", Psycopg())
+service = Service("risk", Psycopg())
 
 
-@mesh.subscriber()
+@service.subscriber()
 def judge_order(tx: Tx[OrderApproved | OrderRefused], order: OrderPlaced) -> None:
     tx.publish((OrderApproved if order.pence <= PENCE_MAX else OrderRefused)(number=order.number))
 
 
 if __name__ == "__main__":
-    mesh.main()
+    service.main()

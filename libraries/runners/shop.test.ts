@@ -1,7 +1,7 @@
 import { Reject } from "sagamesh";
 import { SagaTest, TestBed } from "sagamesh/testing";
 
-import { Expired, mesh, order, Ordered } from "./shop";
+import { Expired, service, order, Ordered } from "./shop";
 
 const pen = { name: "pen" };
 
@@ -11,7 +11,7 @@ test("a saga runs in memory", () => {
 });
 
 test("handlers run on PostgreSQL", async () => {
-  const bed = await TestBed.start(mesh);
+  const bed = await TestBed.start(service);
   try {
     await bed.transaction((db) => db.query("create table item as select 'pen' as name"));
     expect((await bed.request("POST /orders", pen)).published(Ordered)).toStrictEqual([pen]);

@@ -86,7 +86,7 @@ async fn the_library_is_one_ordinary_package_with_the_same_bytes_every_time() {
 #[tokio::test]
 async fn new_keeps_how_a_file_is_saved_and_changes_nothing_when_it_refuses() {
     for (language, file, call) in
-        [("typescript", "cars.ts", "if (isMain("), ("python", "services/cars.py", "if __name__")]
+        [("typescript", "cars.ts", "if (sagamesh.isMain("), ("python", "services/cars.py", "if __name__")]
     {
         let project = Project::without_cargo();
         let mesh = checkout("").display().to_string();
@@ -142,7 +142,7 @@ async fn new_follows_a_package_that_has_moved_into_src() {
     project.write("mesh.toml", &project.read("mesh.toml").replace("\"services.", "\"travel.services."));
     project.expect(0, "new subscriber note --service trips --on rooms.booked --key code --no-sync").await;
     assert!(project.read("src/travel/services/trips.py").contains("from generated.events import Booked"));
-    assert!(project.read("tests/test_trips_note.py").contains("from travel.services.trips import mesh"));
+    assert!(project.read("tests/test_trips_note.py").contains("from travel.services.trips import service"));
 
     project.expect(0, "new service cars --on rooms.booked --key code --no-sync").await;
     let code = project.read("src/travel/services/cars.py");

@@ -92,6 +92,9 @@ fn essentials(root: &Path) -> BTreeMap<String, String> {
         } else if ends_with(&["mails.py", "mails.ts", "mails/src/main.rs", "Cargo.toml"]) {
             let code = text.lines().filter_map(|line| line.split("# ").next()?.split("// ").next());
             let code = code.map(without_lowest_version).collect::<String>().replace([' ', ','], "");
+            // An upgrade leaves the service's name in the code, and the way in which it is imported.
+            let code = code.replace("import{isMainservice}", "import*assagamesh").replace("sagamesh.", "");
+            let code = code.replace("mesh=", "service=").replace("mesh.main", "service.main");
             // The range of the allocator's versions includes the one that a project has.
             let code = code.replace(">=0.1<4", "0.1");
             // An upgrade neither removes a setting that has the default value, nor tunes the build.

@@ -8,7 +8,7 @@ from lean import HAS_STEPS, statement
 
 RESERVE = statement("reserve")
 
-mesh = Service("inventory", Psycopg(), events=ev)
+service = Service("inventory", Psycopg(), events=ev)
 
 
 def reserve(tx: Tx[ev.StockReserved], order: ev.OrderPaid) -> None:
@@ -29,9 +29,9 @@ class Reservation(Saga):
 
 
 if HAS_STEPS:
-    mesh.saga(Reservation)
+    service.saga(Reservation)
 else:
-    mesh.subscriber()(reserve)
+    service.subscriber()(reserve)
 
 if __name__ == "__main__":
-    mesh.main()
+    service.main()

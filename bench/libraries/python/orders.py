@@ -12,7 +12,7 @@ from lean import HAS_BATCH, HAS_STEPS, statement
 
 PLACE, CONFIRM = statement("place"), statement("confirm")
 
-mesh = Service("orders", Psycopg(), events=ev)
+service = Service("orders", Psycopg(), events=ev)
 
 
 class Line(BaseModel):
@@ -27,7 +27,7 @@ class NewOrder(BaseModel):
     lines: tuple[Line]
 
 
-@mesh.operation("POST /orders", batch=128 if HAS_BATCH else None)
+@service.operation("POST /orders", batch=128 if HAS_BATCH else None)
 def place(tx: Tx[ev.OrderPlaced], order: NewOrder) -> Reply:
     (line,) = order.lines
     order_id, total = tx.derive_id("order"), line.quantity * line.unit_price
@@ -61,9 +61,9 @@ class Order(Saga):
 
 
 if HAS_STEPS:
-    mesh.saga(Order)
+    service.saga(Order)
 else:
-    mesh.subscriber()(confirm)
+    service.subscriber()(confirm)
 
 if __name__ == "__main__":
-    mesh.main()
+    service.main()

@@ -8,7 +8,7 @@ from lean import HAS_STEPS, statement
 
 CHARGE = statement("charge")
 
-mesh = Service("payments", Psycopg(), events=ev)
+service = Service("payments", Psycopg(), events=ev)
 
 
 def charge(tx: Tx[ev.OrderPaid], order: ev.OrderPlaced) -> None:
@@ -29,9 +29,9 @@ class Payment(Saga):
 
 
 if HAS_STEPS:
-    mesh.saga(Payment)
+    service.saga(Payment)
 else:
-    mesh.subscriber()(charge)
+    service.subscriber()(charge)
 
 if __name__ == "__main__":
-    mesh.main()
+    service.main()

@@ -1,6 +1,6 @@
 // Reserves the product.
 
-import { service } from "sagamesh";
+import * as sagamesh from "sagamesh";
 import { postgres } from "sagamesh/pg";
 import { z } from "zod";
 
@@ -9,10 +9,10 @@ import { HAS_STEPS, statement } from "./lean.ts";
 
 const RESERVE = statement("reserve");
 
-const mesh = service("inventory", { db: postgres });
+const service = sagamesh.service("inventory", { db: postgres });
 
 if (HAS_STEPS) {
-  mesh
+  service
     .saga("reservation", z.object({ reserved: z.boolean().default(false) }), { endsWhen: ({ reserved }) => reserved })
     .onWithTx(OrderPaid, { publishes: [StockReserved] }, async (state, tx, order) => {
       await tx.db.query(RESERVE, [order.order_id, order.sku, order.quantity]);
@@ -20,10 +20,10 @@ if (HAS_STEPS) {
       state.reserved = true;
     });
 } else {
-  mesh.subscriber("reserve", OrderPaid, { publishes: [StockReserved] }, async (tx, order) => {
+  service.subscriber("reserve", OrderPaid, { publishes: [StockReserved] }, async (tx, order) => {
     await tx.db.query(RESERVE, [order.order_id, order.sku, order.quantity]);
     tx.publish(StockReserved, order);
   });
 }
 
-await mesh.main();
+await service.main();

@@ -1,6 +1,7 @@
 // Places and confirms orders.
 
-import { Reply, service } from "sagamesh";
+import * as sagamesh from "sagamesh";
+import { Reply } from "sagamesh";
 import { postgres } from "sagamesh/pg";
 import { z } from "zod";
 
@@ -12,10 +13,10 @@ const [PLACE, CONFIRM] = [statement("place"), statement("confirm")];
 const Line = z.object({ sku: z.string(), quantity: z.int(), unit_price: z.int() });
 const NewOrder = z.object({ customer_id: z.guid(), currency: z.string(), lines: z.tuple([Line]) });
 
-const mesh = service("orders", { db: postgres });
+const service = sagamesh.service("orders", { db: postgres });
 
 const placing = { publishes: [OrderPlaced], batch: 128 };
-mesh.operation("POST /orders", NewOrder, placing, async (tx, { customer_id, currency, lines }) => {
+service.operation("POST /orders", NewOrder, placing, async (tx, { customer_id, currency, lines }) => {
   const [{ sku, quantity, unit_price }] = lines;
   const placed = { order_id: tx.deriveId("order"), customer_id, total: quantity * unit_price, sku, quantity };
   await tx.db.query(PLACE, [placed.order_id, customer_id, currency, placed.total, JSON.stringify(lines)]);
@@ -25,7 +26,7 @@ mesh.operation("POST /orders", NewOrder, placing, async (tx, { customer_id, curr
 
 if (HAS_STEPS) {
   const State = z.object({ paid: z.boolean().default(false), reserved: z.boolean().default(false) });
-  mesh
+  service
     .saga("order", State, { endsWhen: ({ paid, reserved }) => paid && reserved })
     .on(OrderPaid, {}, (state) => {
       state.paid = true;
@@ -35,9 +36,9 @@ if (HAS_STEPS) {
       state.reserved = true;
     });
 } else {
-  mesh.subscriber("confirm", StockReserved, {}, async (tx, { order_id }) => {
+  service.subscriber("confirm", StockReserved, {}, async (tx, { order_id }) => {
     await tx.db.query(CONFIRM, [order_id]);
   });
 }
 
-await mesh.main();
+await service.main();

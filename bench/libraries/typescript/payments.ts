@@ -1,6 +1,6 @@
 // Charges the customer.
 
-import { service } from "sagamesh";
+import * as sagamesh from "sagamesh";
 import { postgres } from "sagamesh/pg";
 import { z } from "zod";
 
@@ -9,10 +9,10 @@ import { HAS_STEPS, statement } from "./lean.ts";
 
 const CHARGE = statement("charge");
 
-const mesh = service("payments", { db: postgres });
+const service = sagamesh.service("payments", { db: postgres });
 
 if (HAS_STEPS) {
-  mesh
+  service
     .saga("payment", z.object({ charged: z.boolean().default(false) }), { endsWhen: ({ charged }) => charged })
     .onWithTx(OrderPlaced, { publishes: [OrderPaid] }, async (state, tx, order) => {
       await tx.db.query(CHARGE, [order.order_id, order.customer_id, order.total]);
@@ -20,10 +20,10 @@ if (HAS_STEPS) {
       state.charged = true;
     });
 } else {
-  mesh.subscriber("charge", OrderPlaced, { publishes: [OrderPaid] }, async (tx, order) => {
+  service.subscriber("charge", OrderPlaced, { publishes: [OrderPaid] }, async (tx, order) => {
     await tx.db.query(CHARGE, [order.order_id, order.customer_id, order.total]);
     tx.publish(OrderPaid, order);
   });
 }
 
-await mesh.main();
+await service.main();

@@ -34,7 +34,11 @@ impl Site {
         let accept = "    tx.publish(OrderAccepted(";
         let stock = "    stock = locked_order(event.number).lines.get().stockrecord";
         project.replace("shop/mesh.py", accept, &format!("{stock}\n    print({WEEKS_LEFT})\n{accept}"));
-        project.replace("shop/mesh.py", "@mesh.subscriber()\ndef accept", "@mesh.subscriber(attempts=1)\ndef accept");
+        project.replace(
+            "shop/mesh.py",
+            "@service.subscriber()\ndef accept",
+            "@service.subscriber(attempts=1)\ndef accept",
+        );
         project.expect(0, "sync").await;
         project.expect(0, "streams apply").await;
 

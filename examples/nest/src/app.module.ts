@@ -4,7 +4,7 @@ import { MeshModule } from "sagamesh/nest"; // +
 
 import { settings } from "./data-source";
 import { Movement, Order, Stock } from "./entities";
-import { mesh } from "./mesh"; // +
+import { service } from "./mesh"; // +
 import { OrdersController } from "./orders.controller";
 import { MovementLog, Warehouse } from "./warehouse";
 
@@ -12,7 +12,7 @@ import { MovementLog, Warehouse } from "./warehouse";
   imports: [
     TypeOrmModule.forRoot({ ...settings, autoLoadEntities: true }),
     TypeOrmModule.forFeature([Movement, Order, Stock]),
-    MeshModule.forRoot(mesh), // +
+    MeshModule.forRoot(service), // +
   ],
   controllers: [OrdersController],
   providers: [MovementLog, Warehouse],

@@ -2,11 +2,11 @@ import { NestFactory } from "@nestjs/core";
 import { start } from "sagamesh/nest"; // +
 
 import { AppModule } from "./app.module";
-import { mesh } from "./mesh"; // +
+import { service } from "./mesh"; // +
 
 async function create() {
   const app = await NestFactory.create(AppModule);
   return app.setGlobalPrefix("api").enableShutdownHooks();
 }
 
-void start(mesh, create); // +
+void start(service, create); // +

@@ -1,4 +1,5 @@
-import { event, service } from "sagamesh";
+import * as sagamesh from "sagamesh";
+import { event } from "sagamesh";
 import { inject } from "sagamesh/nest";
 import { typeorm } from "sagamesh/typeorm";
 import { DataSource } from "typeorm";
@@ -11,10 +12,10 @@ export const OrderPlaced = event("order_placed", order, { key: "id", entry: true
 const OrderShipped = event("order_shipped", order, { key: "id", end: true });
 const OrderRefused = event("order_refused", order, { key: "id", end: true });
 
-export const mesh = service("shop", { db: () => typeorm(inject(DataSource)) });
-export const checkout = mesh.publisher("checkout", [OrderPlaced]);
+export const service = sagamesh.service("shop", { db: () => typeorm(inject(DataSource)) });
+export const checkout = service.publisher("checkout", [OrderPlaced]);
 
-mesh.subscriber("fulfil", OrderPlaced, { publishes: [OrderShipped, OrderRefused] }, async (tx, { id, item }) => {
+service.subscriber("fulfil", OrderPlaced, { publishes: [OrderShipped, OrderRefused] }, async (tx, { id, item }) => {
   const isShipped = await inject(Warehouse).fulfil(id, item);
   tx.publish(isShipped ? OrderShipped : OrderRefused, { id, item });
 });

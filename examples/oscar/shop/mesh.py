@@ -11,8 +11,8 @@ from sagamesh.django import Django, Tx
 
 from events import OrderAccepted, OrderApproved, OrderCancelled, OrderPlaced, OrderRefused
 
-mesh = Service("shop", Django())
-checkout = mesh.publisher("checkout", OrderPlaced)
+service = Service("shop", Django())
+checkout = service.publisher("checkout", OrderPlaced)
 
 
 @receiver(order_placed)
@@ -26,13 +26,13 @@ def locked_order(number: str) -> Any:
     return get_model("order", "Order").objects.select_for_update().get(number=number)
 
 
-@mesh.subscriber()
+@service.subscriber()
 def accept_order(tx: Tx[OrderAccepted], event: OrderApproved) -> None:
     locked_order(event.number).set_status("Accepted")
     tx.publish(OrderAccepted(number=event.number))
 
 
-@mesh.subscriber()
+@service.subscriber()
 def cancel_order(tx: Tx[OrderCancelled], event: OrderRefused) -> None:
     order = locked_order(event.number)
     get_class("order.processing", "EventHandler")().cancel_stock_allocations(order)

@@ -11,27 +11,27 @@ import events as ev
 
 MOST_SEATS_WITHOUT_APPROVAL = 6
 
-mesh = Service("orders", Psycopg(), events=ev, schema="services/orders.sql")
+service = Service("orders", Psycopg(), events=ev, schema="services/orders.sql")
 
 
-@mesh.operation("POST /orders", only_publishes=True)
+@service.operation("POST /orders", only_publishes=True)
 def place_order(tx: Tx[ev.OrderPlaced], wish: ev.Wish) -> Reply:
     order = ev.OrderPlaced(order_id=tx.derive_id("order"), wish=wish)
     tx.publish(order)
     return Reply.accepted(order)
 
 
-@mesh.operation("POST /orders/{order_id}/approve", only_publishes=True)
+@service.operation("POST /orders/{order_id}/approve", only_publishes=True)
 def approve_order(tx: Tx[ev.OrderApproved], order_id: UUID) -> None:
     tx.publish(ev.OrderApproved(order_id=order_id))
 
 
-@mesh.operation("POST /orders/{order_id}/cancel", only_publishes=True)
+@service.operation("POST /orders/{order_id}/cancel", only_publishes=True)
 def cancel_order(tx: Tx[ev.CancellationRequested], order_id: UUID) -> None:
     tx.publish(ev.CancellationRequested(order_id=order_id))
 
 
-@mesh.saga
+@service.saga
 class Order(Saga):
     """Asks for one thing at a time. An answer that does not fit the stage is repeated, or comes too late."""
 
@@ -79,13 +79,13 @@ class Order(Saga):
             effects.publish(ev.OrderCancelled(order_id=event.order_id))
 
 
-@mesh.subscriber()
+@service.subscriber()
 def join_waiting_list(tx: Tx, event: ev.SoldOut) -> None:
     join = "insert into waiting (concert, seats, email) values (%(concert)s, %(seats)s, %(email)s)"
     tx.db.execute(join, event.wish.model_dump())
 
 
-@mesh.subscriber()
+@service.subscriber()
 def serve_waiting_list(tx: Tx[ev.OrderPlaced], event: ev.SeatsReleased) -> None:
     """Orders for the first fan whose wish fits. That order is a flow of its own, linked to the cancelled one."""
     take_first = """
@@ -98,4 +98,4 @@ def serve_waiting_list(tx: Tx[ev.OrderPlaced], event: ev.SeatsReleased) -> None:
 
 
 if __name__ == "__main__":
-    mesh.main()
+    service.main()

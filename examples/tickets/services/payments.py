@@ -8,10 +8,10 @@ from sagamesh.psycopg import Psycopg, Tx
 
 import events as ev
 
-mesh = Service("payments", Psycopg(), events=ev, schema="services/payments.sql")
+service = Service("payments", Psycopg(), events=ev, schema="services/payments.sql")
 
 
-@mesh.subscriber()
+@service.subscriber()
 def open_checkout(tx: Tx[ev.CheckoutOpened], order: ev.PaymentRequested) -> None:
     tx.db.execute("insert into checkout (order_id, state) values (%s, 'open')", [order.order_id])
     tx.publish(ev.CheckoutOpened(order_id=order.order_id))
@@ -21,7 +21,7 @@ class Payment(BaseModel):
     order_id: UUID
 
 
-@mesh.operation("POST /webhooks/paid")
+@service.operation("POST /webhooks/paid")
 def note_payment(tx: Tx[ev.PaymentReceived], payment: Payment) -> None:
     """The provider may send a webhook twice, and only the first finds the checkout open."""
     tx.continue_flow(payment.order_id)
@@ -32,12 +32,12 @@ def note_payment(tx: Tx[ev.PaymentReceived], payment: Payment) -> None:
         tx.publish(ev.PaymentReceived(order_id=payment.order_id))
 
 
-@mesh.subscriber()
+@service.subscriber()
 def refund_late_payment(tx: Tx[ev.PaymentRefunded], order: ev.PaymentUnneeded) -> None:
     refund(tx, order.order_id)
 
 
-@mesh.subscriber()
+@service.subscriber()
 def refund_tickets(tx: Tx[ev.PaymentRefunded], order: ev.TicketsVoided) -> None:
     refund(tx, order.order_id)
 
@@ -50,4 +50,4 @@ def refund(tx: Tx[ev.PaymentRefunded], order_id: UUID) -> None:
 
 
 if __name__ == "__main__":
-    mesh.main()
+    service.main()

@@ -5,10 +5,10 @@ from sagamesh.psycopg import Psycopg, Tx
 
 import events as ev
 
-mesh = Service("seats", Psycopg(), events=ev, schema="services/seats.sql")
+service = Service("seats", Psycopg(), events=ev, schema="services/seats.sql")
 
 
-@mesh.subscriber()
+@service.subscriber()
 def hold_seats(tx: Tx[ev.SeatsHeld | ev.SoldOut], order: ev.OrderPlaced) -> None:
     wish = order.wish
     take = "update concert set free = free - %s where name = %s and free >= %s and not is_cancelled"
@@ -19,7 +19,7 @@ def hold_seats(tx: Tx[ev.SeatsHeld | ev.SoldOut], order: ev.OrderPlaced) -> None
     tx.publish(ev.SeatsHeld(order_id=order.order_id, seats=wish.seats))
 
 
-@mesh.subscriber()
+@service.subscriber()
 def release_seats(tx: Tx[ev.SeatsReleased], order: ev.OrderCancelled) -> None:
     """An order that found the concert sold out has no seats to release."""
     release = """
@@ -29,7 +29,7 @@ def release_seats(tx: Tx[ev.SeatsReleased], order: ev.OrderCancelled) -> None:
         tx.publish(ev.SeatsReleased(order_id=order.order_id, concert=concert, free=free))
 
 
-@mesh.subscriber()
+@service.subscriber()
 def sell_seats(tx: Tx[ev.TicketsVoided], order: ev.OrderConfirmed) -> None:
     """Locks the concert, so that its cancellation either finds this sale or is seen by it."""
     sell = """
@@ -39,12 +39,12 @@ def sell_seats(tx: Tx[ev.TicketsVoided], order: ev.OrderConfirmed) -> None:
         tx.publish_if(is_cancelled, ev.TicketsVoided(order_id=order.order_id))
 
 
-@mesh.operation("POST /concerts/{concert}/cancel", only_publishes=True)
+@service.operation("POST /concerts/{concert}/cancel", only_publishes=True)
 def cancel_concert(tx: Tx[ev.ConcertCancelled], concert: ev.Concert) -> None:
     tx.publish(ev.ConcertCancelled(concert=concert))
 
 
-@mesh.subscriber()
+@service.subscriber()
 def void_tickets(tx: Tx[ev.TicketsVoided], event: ev.ConcertCancelled) -> None:
     """Each event has the key of its order, so a refund that fails holds back no other."""
     cancel = "update concert set is_cancelled = true where name = %s and not is_cancelled"
@@ -55,4 +55,4 @@ def void_tickets(tx: Tx[ev.TicketsVoided], event: ev.ConcertCancelled) -> None:
 
 
 if __name__ == "__main__":
-    mesh.main()
+    service.main()

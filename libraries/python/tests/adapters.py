@@ -27,17 +27,17 @@ every_adapter = pytest.mark.parametrize("adapter", ADAPTERS)
 
 
 @contextmanager
-def own_pool(mesh: Service[Any], url: str, size: int = 1) -> Iterator[None]:
-    """Gives `mesh` a pool of `size` connections, with its library's defaults. Its bed closes that pool."""
-    kind: Any = type(mesh.database)
+def own_pool(service: Service[Any], url: str, size: int = 1) -> Iterator[None]:
+    """Gives `service` a pool of `size` connections, with its library's defaults. Its bed closes that pool."""
+    kind: Any = type(service.database)
     if kind in (Psycopg, AsyncPsycopg):
         pool: Any = AsyncConnectionPool if kind.is_async else ConnectionPool
         options = {"kwargs": {"row_factory": dict_row}, "check": pool.check_connection if kind.is_async else None}
-        mesh.database = kind(pool(url, min_size=size, open=False, **options))
+        service.database = kind(pool(url, min_size=size, open=False, **options))
     elif kind is not Django:
         create: Any = create_async_engine if kind.is_async else create_engine
         spelled = make_url(url).set(drivername="postgresql+psycopg")
-        mesh.database = kind(create(spelled, pool_size=size, max_overflow=0, pool_pre_ping=kind.is_async))
+        service.database = kind(create(spelled, pool_size=size, max_overflow=0, pool_pre_ping=kind.is_async))
     else:
         connections.settings["default"].update(database_settings(url), OPTIONS={"pool": {"min_size": size}})
     try:
@@ -48,12 +48,12 @@ def own_pool(mesh: Service[Any], url: str, size: int = 1) -> Iterator[None]:
             db.close_pool()
 
 
-def styled(mesh: Service[Any], handler: Callable[..., Any]) -> Any:
+def styled(service: Service[Any], handler: Callable[..., Any]) -> Any:
     @wraps(handler)
     def blocking(*arguments: Any, **named: Any) -> Any:
         return drive(handler(*arguments, **named))
 
-    return handler if mesh.database.is_async else blocking
+    return handler if service.database.is_async else blocking
 
 
 async def execute(db: Any, statement: str) -> None:

@@ -55,9 +55,9 @@ class Program:
             await execute(tx.db, f"insert into item (name) values ('{event.name}')")
             await execute(tx.db, _OF_NAME.get(event.name, "select pg_advisory_xact_lock(1)"))
 
-        self.mesh = Service("shop", adapter())
-        self.mesh.subscriber()(styled(self.mesh, stock))
-        self.bed, self._stack = start_bed(self.mesh), stack
+        self.service = Service("shop", adapter())
+        self.service.subscriber()(styled(self.service, stock))
+        self.bed, self._stack = start_bed(self.service), stack
         self._connections, self._is_pooled = connections, is_pooled
         self.server = urlsplit(self.bed.url)
         self.runs: list[str] = []
@@ -71,13 +71,15 @@ class Program:
         self.logins = 0
         port = stack.enter_context(listening(self._forward))
         url = self.bed.url.replace(f":{self.server.port}/", f":{port}/")
-        stack.enter_context(own_pool(self.mesh, url, connections))
+        stack.enter_context(own_pool(self.service, url, connections))
 
     def deliver(self, name: str, **ticket: Any) -> int:
-        return post(self.mesh, "/mesh/subscribers/stock", delivery(self.bed, "stock", name, **ticket), self.bed).status
+        return post(
+            self.service, "/mesh/subscribers/stock", delivery(self.bed, "stock", name, **ticket), self.bed
+        ).status
 
     def health(self) -> Answer:
-        return post(self.mesh, "/mesh/health/program", {}, self.bed)
+        return post(self.service, "/mesh/health/program", {}, self.bed)
 
     def is_waiting(self, count: int = 1) -> bool:
         return len(self.bed.sql(f"select 1 from {_OTHERS} and wait_event = 'advisory'")) >= count

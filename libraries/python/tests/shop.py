@@ -75,9 +75,9 @@ async def send(
     return Answer(outgoing[0]["status"], received, b"".join(it.get("body", b"") for it in outgoing).decode())
 
 
-def post(mesh: Service[Any], path: str, body: Any, bed: Bed | None = None, **options: Any) -> Answer:
+def post(service: Service[Any], path: str, body: Any, bed: Bed | None = None, **options: Any) -> Answer:
     """An async adapter's connections belong to the loop of its `bed`."""
-    sent = send(application(mesh), f"POST {path}", body, **options)
+    sent = send(application(service), f"POST {path}", body, **options)
     return bed._wait(sent) if bed else asyncio.run(sent)
 
 

@@ -74,7 +74,7 @@ class Shop:
     """A service with batches, whose handlers call `act(tx, name)` and then publish."""
 
     def __init__(self, database: Database[Any], start_bed: StartBed) -> None:
-        self.mesh = mesh = Service("shop", database)
+        self.service = service = Service("shop", database)
         self.act: Callable[[Any, str], Any] = insert
         self.runs: list[str] = []
 
@@ -95,27 +95,29 @@ class Shop:
             await handle(tx, f"{event.name}-{state.count}")
 
         class Steps:
-            ordered = step("count")(styled(mesh, counted))
+            ordered = step("count")(styled(service, counted))
 
         class Tally(Saga, Steps):
             count: int = 0
 
-        mesh.saga(Tally)
-        mesh.subscriber()(styled(mesh, stock))
-        operation = partial(mesh.operation, context=lambda _: {"tenant": f"of-{user.get()}"})
-        operation("POST /items/{name}", batch=128)(styled(mesh, order))
-        operation("POST /alone/{name}", name="alone")(styled(mesh, order))
-        self.importer = mesh.publisher("import", Stocked)
-        self.bed: Bed = start_bed(mesh)
+        service.saga(Tally)
+        service.subscriber()(styled(service, stock))
+        operation = partial(service.operation, context=lambda _: {"tenant": f"of-{user.get()}"})
+        operation("POST /items/{name}", batch=128)(styled(service, order))
+        operation("POST /alone/{name}", name="alone")(styled(service, order))
+        self.importer = service.publisher("import", Stocked)
+        self.bed: Bed = start_bed(service)
 
     def deliver(self, *names: str, **ticket: Any) -> Answer:
         event = delivery(self.bed, "stock", names[0], **ticket)
         events = [event, *(delivery(self.bed, "stock", it, **ticket) for it in names[1:])]
-        return post(self.mesh, "/mesh/subscribers/stock", events, self.bed)
+        return post(self.service, "/mesh/subscribers/stock", events, self.bed)
 
     async def request(self, name: str, key: str | None = None, route: str = "items") -> Answer:
         user.set(name)
-        return await send(application(self.mesh), f"POST /{route}/{name}", b"", {"idempotency-key": key} if key else {})
+        return await send(
+            application(self.service), f"POST /{route}/{name}", b"", {"idempotency-key": key} if key else {}
+        )
 
     def together(self, *requests: Any) -> list[Any]:
         async def gather() -> list[Any]:
@@ -124,7 +126,7 @@ class Shop:
         return self.bed._wait(gather())
 
     def forget_why_alone(self) -> None:
-        handler: Any = self.mesh._emitters["stock"]
+        handler: Any = self.service._emitters["stock"]
         handler.alone.why = None
 
     def transactions(self) -> int:
@@ -146,13 +148,13 @@ def in_threes(monkeypatch: pytest.MonkeyPatch) -> None:
 @pytest.fixture
 def calls(shop: Shop, monkeypatch: pytest.MonkeyPatch) -> list[str]:
     """The functions that the library has called."""
-    called, select = list[str](), shop.mesh.database.select
+    called, select = list[str](), shop.service.database.select
 
     async def noting(db: Any, function: str, *arguments: str) -> str:
         called.append(function)
         return await select(db, function, *arguments)
 
-    monkeypatch.setattr(shop.mesh.database, "select", noting)
+    monkeypatch.setattr(shop.service.database, "select", noting)
     return called
 
 
@@ -202,7 +204,7 @@ def test_work_on_an_application_s_own_adapter_runs_alone_and_the_log_says_so_onc
 
 @on(Django)
 def test_the_log_says_once_that_django_s_requests_run_alone(shop: Shop, caplog: pytest.LogCaptureFixture) -> None:
-    with override_settings(ROOT_URLCONF=tuple(urls(shop.mesh))):
+    with override_settings(ROOT_URLCONF=tuple(urls(shop.service))):
         for route in ("items/a", "items/b", "alone/c"):
             assert Client().post(f"/{route}", b"", "application/json", headers={"host": "127.0.0.1"}).status_code == 200
     assert [it.partition(":")[0] for it in caplog.messages] == ["order runs alone from now on"]
@@ -247,7 +249,7 @@ def test_a_burst_is_gathered_only_if_its_operation_asks(shop: Shop, calls: list[
     assert (shop.together(shop.request("lone"))[0].status, calls) == (200, ["claim_request", "apply"])
     shop.together(*(shop.request(f"alone-{n}", route="alone") for n in range(3)))
     assert shop.transactions() == 4
-    shop.mesh._batchers.clear()
+    shop.service._batchers.clear()
     assert {it.status for it in shop.together(*(shop.request(f"burst-{n}") for n in range(16)))} == {200}
     assert "claim_requests" in calls
 
@@ -310,7 +312,7 @@ def test_a_setting_ends_the_batch_however_it_is_sent(shop: Shop) -> None:
 
     async def act(tx: Any, name: str) -> None:
         driver = await driver_of(tx.db)
-        cursor: Any = psycopg.AsyncCursor if shop.mesh.database.is_async else psycopg.Cursor
+        cursor: Any = psycopg.AsyncCursor if shop.service.database.is_async else psycopg.Cursor
         ways = {
             "orm": lambda: execute(tx.db, setting),
             "driver": lambda: driver.execute(setting),
@@ -333,7 +335,7 @@ def test_the_other_drivers_of_sqlalchemy_share_only_plain_statements(start_reuse
     adapter: Any = AsyncSQLAlchemy if driver == "asyncpg" else SQLAlchemy
     shop = Shop(adapter(), start_reused_bed)
     create: Any = create_async_engine if adapter.is_async else create_engine
-    shop.mesh.database = database = adapter(create(engine_url(shop.bed.url).set(drivername=f"postgresql+{driver}")))
+    shop.service.database = database = adapter(create(engine_url(shop.bed.url).set(drivername=f"postgresql+{driver}")))
 
     async def add(tx: Any, name: str) -> None:
         async with savepoint(tx.db):
@@ -421,7 +423,7 @@ def test_steps_with_a_transaction_share_it(shop: Shop) -> None:
 
     pen, ink, pen_again, pad = map(step_of, ["pen", "ink", "pen", "pad"])
     lists = [[pen, ink], [ink, pen_again, pad], [pen, ink]]
-    times = [post(shop.mesh, "/mesh/subscribers/count", it, shop.bed).json["handler_ms"] for it in lists]
+    times = [post(shop.service, "/mesh/subscribers/count", it, shop.bed).json["handler_ms"] for it in lists]
     assert [[bool(ms) for ms in it] for it in times] == [[True, True], [False, True, True], [False, False]]
     assert (shop.runs, shop.transactions()) == (["pen-1", "ink-1", "pen-2", "pad-1"], 2)
     states = shop.bed.sql("select key, state ->> 'count' from mesh.saga_state order by key")
@@ -440,16 +442,16 @@ def sidecar() -> Iterator[socket.socket]:
 @pytest.mark.usefixtures("in_threes")
 def test_the_sidecar_gets_a_hint_after_a_commit_with_events(shop: Shop, sidecar: socket.socket) -> None:
     async def publish() -> None:
-        async with shop.mesh.database.transaction() as db:
+        async with shop.service.database.transaction() as db:
             with shop.importer.within(db) as tx:
                 tx.publish(Stocked(name="imported"))
 
     for port, peer in [(sidecar.getsockname()[1], "127.0.0.1"), (True, "::1"), (0, "::1"), (65536, "::1")]:
-        assert post(shop.mesh, "/mesh/health/program", {"hint_port": port}, shop.bed, peer=peer).status == 204
+        assert post(shop.service, "/mesh/health/program", {"hint_port": port}, shop.bed, peer=peer).status == 204
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as other:
         other.bind(("127.0.0.1", 0))
         body, proxied = {"hint_port": other.getsockname()[1]}, {"x-forwarded-for": "127.0.0.1"}
-        assert post(shop.mesh, "/mesh/health/program", body, shop.bed, headers=proxied).status == 401
+        assert post(shop.service, "/mesh/health/program", body, shop.bed, headers=proxied).status == 401
     shop.together(shop.request("lone", route="alone"))
     assert len(sidecar.recv(8)) == 1
     shop.together(*map(shop.request, "abc"))
@@ -459,13 +461,13 @@ def test_the_sidecar_gets_a_hint_after_a_commit_with_events(shop: Shop, sidecar:
 
 
 def test_the_default_of_a_service_reaches_its_subscribers_and_steps_and_pure_steps_take_lists() -> None:
-    mesh = Service("shop", Psycopg(), batch=64)
+    service = Service("shop", Psycopg(), batch=64)
     unset = Service("shop", Psycopg())
 
     def stock(tx: Tx[Any], event: Ordered) -> None: ...
     def mail(call: Call, event: Ordered) -> None: ...
 
-    @mesh.saga
+    @service.saga
     class Tally(Saga):
         count: int = 0
 
@@ -477,12 +479,12 @@ def test_the_default_of_a_service_reaches_its_subscribers_and_steps_and_pure_ste
         @step(batch=1)
         def stocked(self, effects: Effects, event: Stocked) -> None: ...
 
-    mesh.subscriber()(stock)
-    mesh.subscriber("alone", batch=1)(stock)
-    mesh.call()(mail)
+    service.subscriber()(stock)
+    service.subscriber("alone", batch=1)(stock)
+    service.call()(mail)
     unset.subscriber()(stock)
     assert unset.describe()["subscribers"][0]["batch"] == 256
-    described = mesh.describe()
+    described = service.describe()
     assert [it.get("batch") for it in described["subscribers"] + described["sagas"][0]["steps"]] == [
         64,
         1,
@@ -495,12 +497,12 @@ def test_the_default_of_a_service_reaches_its_subscribers_and_steps_and_pure_ste
         with pytest.raises(DeclarationError, match="an integer from 1 to 256"):
             Service("shop", Psycopg(), batch=wrong)
         with pytest.raises(DeclarationError, match="an integer from 1 to 256"):
-            mesh.subscriber("wrong", batch=wrong)(stock)
+            service.subscriber("wrong", batch=wrong)(stock)
 
     body = {"event": cloud_event("pen"), "key": "pen", "version": 1, "seed": str(uuid4())}
     good, bad = ([body | {"state": {"count": it}} for it in counts] for counts in ([1, 5], [1, "many"]))
-    assert [it["state"]["count"] for it in post(mesh, "/mesh/steps/tally-on-ordered", good).json] == [2, 6]
-    assert post(mesh, "/mesh/steps/tally-on-ordered", bad).json == {"handler_ms": []}
+    assert [it["state"]["count"] for it in post(service, "/mesh/steps/tally-on-ordered", good).json] == [2, 6]
+    assert post(service, "/mesh/steps/tally-on-ordered", bad).json == {"handler_ms": []}
 
 
 def test_the_first_request_of_a_burst_waits_for_the_others_only_soon_after_a_large_batch(

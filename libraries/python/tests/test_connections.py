@@ -113,9 +113,9 @@ def test_behind_a_pooler_a_slow_statement_ends_with_its_transaction(
     def work(program: Program) -> list[Any]:
         statuses = [program.health().status]
         events = [delivery(program.bed, "stock", it) for it in ("pen", "slow")]
-        assert post(program.mesh, "/mesh/subscribers/stock", events, program.bed).json == {"handler_ms": []}
+        assert post(program.service, "/mesh/subscribers/stock", events, program.bed).json == {"handler_ms": []}
         # It waits for the batch's claim.
-        statuses.append(post(program.mesh, "/mesh/subscribers/stock", events[0], program.bed).status)
+        statuses.append(post(program.service, "/mesh/subscribers/stock", events[0], program.bed).status)
         statuses.append(program.deliver("slow", timeout_ms=1000))
         sleeping = "select 1 from pg_stat_activity where datname = current_database() and wait_event = 'PgSleep'"
         until(lambda: not program.bed.sql(sleeping))
@@ -166,7 +166,7 @@ def test_health_says_why_the_program_cannot_work(start_reused_bed: StartBed, ada
 def test_a_busy_pool_is_no_outage(start_reused_bed: StartBed) -> None:
     with ExitStack() as stack:
         program = Program(Psycopg, start_reused_bed, stack)
-        database: Any = program.mesh.database
+        database: Any = program.service.database
         assert program.deliver("pen") == 200
         database.pool.timeout = 0.1
         with database.pool.connection(60):
@@ -192,17 +192,17 @@ def test_the_wait_for_a_connection_is_not_the_handlers_time_and_has_a_limit(star
 
 
 def test_a_service_that_needs_no_database_is_healthy_without_one() -> None:
-    mesh = Service("shop", Psycopg())
+    service = Service("shop", Psycopg())
 
-    @mesh.call()
+    @service.call()
     def mail(call: Call, event: Ordered) -> None:
         pass
 
-    assert post(mesh, "/mesh/health/program", {}).status == 204
-    mesh.publisher("import")
-    answer = post(mesh, "/mesh/health/program", {})
+    assert post(service, "/mesh/health/program", {}).status == 204
+    service.publisher("import")
+    answer = post(service, "/mesh/health/program", {})
     assert (answer.status, "cannot connect" in answer.text) == (503, True)
-    asyncio.run(mesh.database.close())
+    asyncio.run(service.database.close())
 
 
 @pytest.mark.parametrize(
@@ -249,10 +249,10 @@ def test_verify_full_without_a_ca_file_trusts_the_system(monkeypatch: pytest.Mon
         for authority, outcome in [(certificate("other"), "certificate verify failed"), (own, "verified")]:
             monkeypatch.setenv("SSL_CERT_FILE", str(authority))
             for adapter in ADAPTERS:
-                mesh = Service("shop", adapter())
-                mesh.publisher("import")
-                with Bed(mesh, url) as bed, own_pool(mesh, url):
-                    assert outcome in post(mesh, "/mesh/health/program", {}, bed).text, adapter
+                service = Service("shop", adapter())
+                service.publisher("import")
+                with Bed(service, url) as bed, own_pool(service, url):
+                    assert outcome in post(service, "/mesh/health/program", {}, bed).text, adapter
             monkeypatch.setenv("MESH_MIGRATION_DATABASE_URL", url)
             monkeypatch.setattr(sys, "argv", ["shop", "migrate"])
             with pytest.raises(SystemExit, match=outcome):

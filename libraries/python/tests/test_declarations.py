@@ -65,14 +65,14 @@ def test_upcasts_chain_and_new_fields_are_ignored() -> None:
 
 
 def test_the_description_follows_from_the_annotations() -> None:
-    mesh = Service("shop", Psycopg(), events=sys.modules[__name__])
+    service = Service("shop", Psycopg(), events=sys.modules[__name__])
 
-    @mesh.subscriber(batch=8, backoff=timedelta(seconds=2))
+    @service.subscriber(batch=8, backoff=timedelta(seconds=2))
     def count_parcels(tx: Tx[Stocked], event: ShippedV3) -> None:
         pass
 
-    mesh.flow("order", entry=Ordered, ends=[Stocked], steps=[Step(Ordered, expect=[Stocked])])
-    described = mesh.describe()
+    service.flow("order", entry=Ordered, ends=[Stocked], steps=[Step(Ordered, expect=[Stocked])])
+    described = service.describe()
     events, [subscriber] = {event.pop("type"): event for event in described["events"]}, described["subscribers"]
     # Version 1 is only upcast from.
     assert sorted(events) == ["shop.ordered.v1", "shop.shipped.v2", "shop.shipped.v3", "shop.stocked.v1"]
@@ -112,15 +112,15 @@ def test_marks_routes_and_a_deadline_are_described() -> None:
     class Refunded(Named, service="desk", end=True, after_end=True):
         pass
 
-    mesh = Service("desk", Psycopg())
-    mesh.publisher("webhook", Held, Refunded, route="POST /webhook")
-    mesh.flow("order", entry=Held, ends=[Refunded], within=timedelta(days=2))
+    service = Service("desk", Psycopg())
+    service.publisher("webhook", Held, Refunded, route="POST /webhook")
+    service.flow("order", entry=Held, ends=[Refunded], within=timedelta(days=2))
 
-    @mesh.subscriber()
+    @service.subscriber()
     def drop(tx: Tx[Refunded], event: Dropped) -> None:
         tx.publish(Refunded(name=event.name))
 
-    described = mesh.describe()
+    described = service.describe()
     assert described["roles"] == {
         "rests": ["desk.held.v1"],
         "after_end": ["desk.refunded.v1"],
@@ -132,13 +132,13 @@ def test_marks_routes_and_a_deadline_are_described() -> None:
     assert described["flows"][0]["steps"] == [step]
 
 
-def the_type_checker_refuses(mesh: Service[Never], tx: Tx[Stocked], bare: Tx, call: Call[Stocked]) -> None:
+def the_type_checker_refuses(service: Service[Never], tx: Tx[Stocked], bare: Tx, call: Call[Stocked]) -> None:
     """Strict mypy reports an `ignore` that is not needed, so each line is a test of the types."""
     tx.publish(Ordered(name="pen"))  # type: ignore[arg-type]
     bare.publish(Stocked(name="pen"))  # type: ignore[arg-type]
     tx.db.add(1)  # type: ignore[attr-defined]
     call.db.execute("")  # type: ignore[attr-defined]
-    mesh.subscriber(attempt=1)  # type: ignore[call-arg]
+    service.subscriber(attempt=1)  # type: ignore[call-arg]
 
     @Service("shop", AsyncPsycopg()).subscriber()  # type: ignore[arg-type]
     async def on_another_adapter(tx: Tx, event: Ordered) -> None:
@@ -152,30 +152,35 @@ def the_type_checker_refuses(mesh: Service[Never], tx: Tx[Stocked], bare: Tx, ca
         ("class A(Event, service='shop', key='di'): id: str", "A: the key 'di' is not one of its required fields"),
         ("class A(Event, service='shop', key='id'): id: Personal[str]", "A.id is the key"),
         ("class A(Named, service='shop', end=True, rests=True): pass", "A: a flow that has ended waits for nobody"),
-        ("mesh.flow('a', entry=Ordered, ends=[], within=timedelta(1))", "the flow a has a deadline and no end"),
+        ("service.flow('a', entry=Ordered, ends=[], within=timedelta(1))", "the flow a has a deadline and no end"),
         ("class A(Named, service='Shop'): pass", "A: the service 'Shop' must be"),
         ("class A(Named, service='shop'): note: str | None", "A.note needs `= None`"),
         ("@upcast\ndef f(old: Ordered) -> Stocked: pass", "f: annotate its parameter and result with versions of one"),
-        ("@mesh.subscriber\ndef f(tx: Tx, event: Ordered): pass", "write `@mesh.subscriber()`"),
-        ("@mesh.subscriber()\ndef f(tx, event: Ordered): pass", "f: annotate its first parameter with `Tx[A | B]`"),
-        ("@mesh.subscriber()\ndef f(tx: Tx, event): pass", "f: give it one more parameter, annotated with its event"),
-        ("@mesh.subscriber()\ndef f(tx: Tx, event: dict): pass", "f: dict is no event"),
-        ("@mesh.subscriber()\ndef f(tx: Tx, event: Named): pass", "f: Named names no publisher"),
-        ("@mesh.subscriber()\ndef f(tx: Tx, event: 'Later'): pass", "f: name 'Later' is not defined"),
-        ("@mesh.subscriber()\ndef f(tx: Tx, event: Ordered | Stocked): pass", "f can consume only one event"),
-        ("@mesh.subscriber()\ndef f(tx: Generic[Stocked], event: Ordered): pass", "f: import Tx from your adapter"),
-        ("@mesh.subscriber()\nasync def f(tx: Tx, event: Ordered): pass", "f is async, and Psycopg blocks"),
-        ("@mesh.subscriber(publishes=[])\ndef f(tx: Tx, event: Ordered): pass", "there is no option `publishes`"),
-        ("mesh.publisher('a'); mesh.publisher('a')", "shop has two handlers named a"),
+        ("@service.subscriber\ndef f(tx: Tx, event: Ordered): pass", "write `@service.subscriber()`"),
+        ("@service.subscriber()\ndef f(tx, event: Ordered): pass", "f: annotate its first parameter with `Tx[A | B]`"),
+        (
+            "@service.subscriber()\ndef f(tx: Tx, event): pass",
+            "f: give it one more parameter, annotated with its event",
+        ),
+        ("@service.subscriber()\ndef f(tx: Tx, event: dict): pass", "f: dict is no event"),
+        ("@service.subscriber()\ndef f(tx: Tx, event: Named): pass", "f: Named names no publisher"),
+        ("@service.subscriber()\ndef f(tx: Tx, event: 'Later'): pass", "f: name 'Later' is not defined"),
+        ("@service.subscriber()\ndef f(tx: Tx, event: Ordered | Stocked): pass", "f can consume only one event"),
+        ("@service.subscriber()\ndef f(tx: Generic[Stocked], event: Ordered): pass", "f: import Tx from your adapter"),
+        ("@service.subscriber()\nasync def f(tx: Tx, event: Ordered): pass", "f is async, and Psycopg blocks"),
+        ("@service.subscriber(publishes=[])\ndef f(tx: Tx, event: Ordered): pass", "there is no option `publishes`"),
+        ("service.publisher('a'); service.publisher('a')", "shop has two handlers named a"),
         ("Service('bank', Psycopg()).publisher('a', Ordered)", "cannot publish Ordered, which belongs to shop"),
-        ("@mesh.operation('GET /a')\ndef f(tx: Tx): pass", "'GET /a' is no route of an operation"),
-        ("@mesh.operation('POST /a/{id}')\ndef f(tx: Tx): pass", "f needs the parameter `id`"),
-        ("@mesh.operation('POST /a')\ndef f(tx: Tx, a: int, b: int): pass", "a and b are not in POST /a"),
-        ("@mesh.saga\nclass A(Saga): count: int", "A.count needs a default"),
-        ("@mesh.saga\nclass A(Saga): pass", "A has no step"),
+        ("@service.operation('GET /a')\ndef f(tx: Tx): pass", "'GET /a' is no route of an operation"),
+        ("@service.operation('POST /a/{id}')\ndef f(tx: Tx): pass", "f needs the parameter `id`"),
+        ("@service.operation('POST /a')\ndef f(tx: Tx, a: int, b: int): pass", "a and b are not in POST /a"),
+        ("@service.saga\nclass A(Saga): count: int", "A.count needs a default"),
+        ("@service.saga\nclass A(Saga): pass", "A has no step"),
     ],
 )
 def test_a_wrong_declaration_is_refused_with_its_remedy(code: str, message: str) -> None:
     names: dict[str, Any] = {**vars(sagamesh), **vars(shop), "Event": Event, "Generic": sagamesh.Tx}
     with pytest.raises(DeclarationError, match=re.escape(message)):
-        exec(code, names | {"mesh": Service("shop", Psycopg()), "Tx": Tx, "Psycopg": Psycopg, "timedelta": timedelta})
+        exec(
+            code, names | {"service": Service("shop", Psycopg()), "Tx": Tx, "Psycopg": Psycopg, "timedelta": timedelta}
+        )

@@ -54,7 +54,7 @@ class Trial:
     """A service whose handlers follow a script of habits, and a stand-in for its sidecar and its clients."""
 
     def __init__(self, database: Database[Any], start_bed: StartBed, caplog: pytest.LogCaptureFixture) -> None:
-        self.mesh = Service("shop", database)
+        self.service = Service("shop", database)
         self.script: dict[str, list[Habit]] = {name: [] for name in MEMBERS}
         self.hook_calls: list[str] = []
         self.has_ended = threading.Event()
@@ -70,11 +70,11 @@ class Trial:
         async def stock(tx: Tx[Any, Stocked], event: Ordered) -> None:
             await order(tx, event.name)
 
-        self.mesh.subscriber()(styled(self.mesh, stock))
-        self.mesh.operation("POST /alone/{name}", name="alone")(styled(self.mesh, order))
-        self.mesh.operation("POST /shared/{name}", name="shared", batch=128)(styled(self.mesh, order))
-        self._stock: Any = self.mesh._emitters["stock"]
-        self.bed = start_bed(self.mesh)
+        self.service.subscriber()(styled(self.service, stock))
+        self.service.operation("POST /alone/{name}", name="alone")(styled(self.service, order))
+        self.service.operation("POST /shared/{name}", name="shared", batch=128)(styled(self.service, order))
+        self._stock: Any = self.service._emitters["stock"]
+        self.bed = start_bed(self.service)
         self.bed.sql(habits.SCHEMA)
 
     def compare(self, *, shares: bool | None) -> Outcome:
@@ -87,7 +87,7 @@ class Trial:
         return batched
 
     def _outcome(self, work: Any) -> Outcome:
-        for handler in self.mesh._emitters.values():
+        for handler in self.service._emitters.values():
             assert isinstance(handler, Batchable)
             handler.alone.why = None
         self._caplog.clear()
@@ -102,7 +102,7 @@ class Trial:
         return Outcome(answers, sorted(rows), sorted(events), sorted(self.hook_calls), errors, transactions)
 
     async def _deliver(self, *, in_batch: bool) -> list[int]:
-        app = get_asgi_application() if isinstance(self.mesh.database, Django) else application(self.mesh)
+        app = get_asgi_application() if isinstance(self.service.database, Django) else application(self.service)
         # A middleware's value reaches each handler, in whichever thread that runs.
         habits.local.actor = "middleware"
 
@@ -110,7 +110,7 @@ class Trial:
             return await asyncio.create_task(send(app, "POST /mesh/subscribers/stock", body))
 
         found = [deliveries([self._stock], Ordered(name=it), uuid4(), datetime.now(UTC), {})[0] for it in MEMBERS]
-        events = [with_ticket(self.mesh, consumer, envelope) for consumer, _, envelope in found]
+        events = [with_ticket(self.service, consumer, envelope) for consumer, _, envelope in found]
         done = len((await post(events)).json["handler_ms"]) if in_batch else 0
         return [200] * done + [(await post(it)).status for it in events[done:]]
 
@@ -118,7 +118,7 @@ class Trial:
         async def request(name: str) -> Answer:
             actor.set(name.upper())
             route = f"POST /{'shared' if in_batch else 'alone'}/{name}"
-            return await send(application(self.mesh), route, b"", {"idempotency-key": str(uuid4())})
+            return await send(application(self.service), route, b"", {"idempotency-key": str(uuid4())})
 
         return await asyncio.gather(*map(request, MEMBERS))
 
@@ -138,7 +138,7 @@ def trial(
     monkeypatch.setenv("TESTKIT_PATIENT", "1")
     monkeypatch.setattr(Sharing, "start", lambda _, ready, now: ready if ready == len(MEMBERS) else 0)
     trial = Trial(request.param(), start_bed, caplog)
-    with override_settings(ROOT_URLCONF=tuple(urls(trial.mesh))):
+    with override_settings(ROOT_URLCONF=tuple(urls(trial.service))):
         yield trial
     trial.has_ended.set()
 
@@ -147,12 +147,12 @@ def test_seeded_handlers_cannot_tell_a_batch(trial: Trial, monkeypatch: pytest.M
     harmless: list[Habit] = [habits.set_variables, habits.write_in_savepoint, habits.write_book]
     telling: list[Habit] = [habits.fail, habits.enter_tenant, habits.catch_error, habits.count_own_rows]
     telling += [habits.write_book_before_its_author]
-    if isinstance(trial.mesh.database, SQLAlchemy | AsyncSQLAlchemy):
+    if isinstance(trial.service.database, SQLAlchemy | AsyncSQLAlchemy):
         harmless += [habits.fill_session_info]
         telling += [habits.listen_to_session, habits.stop_autoflush]
-    if isinstance(trial.mesh.database, Django):
+    if isinstance(trial.service.database, Django):
         telling += [habits.fail_on_commit]
-    random = Random(type(trial.mesh.database).__name__)
+    random = Random(type(trial.service.database).__name__)
 
     def compare_with(habit: Habit, *, members: int, shares: bool | None) -> None:
         trial.script = {name: random.sample(harmless, random.randrange(4)) for name in MEMBERS}
@@ -174,7 +174,7 @@ def test_seeded_handlers_cannot_tell_a_batch(trial: Trial, monkeypatch: pytest.M
 
 
 def test_a_setting_made_on_connect_stays_and_a_history_keeps_each_version(trial: Trial) -> None:
-    database: Any = trial.mesh.database
+    database: Any = trial.service.database
     setting = "set app.region = 'eu'"
 
     async def configure(db: Any) -> None:
@@ -189,7 +189,7 @@ def test_a_setting_made_on_connect_stays_and_a_history_keeps_each_version(trial:
         connections.settings["default"]["OPTIONS"] = {"options": "-c app.region=eu"}
     elif isinstance(database, Psycopg | AsyncPsycopg):
         pool: Any = AsyncConnectionPool if database.is_async else ConnectionPool
-        database.pool = pool(trial.bed.url, min_size=1, open=False, configure=styled(trial.mesh, configure))
+        database.pool = pool(trial.bed.url, min_size=1, open=False, configure=styled(trial.service, configure))
     else:
         event.listen(database._adopt(), "connect", on_connect)
     trial.script = {name: [habits.write_book] for name in MEMBERS}
@@ -212,7 +212,7 @@ def test_listeners_of_sqlalchemy_run_for_each_handler(trial: Trial) -> None:
 
     replies = compare_with(Session, "after_begin", enter_tenant).answers
     assert [it.json.split("-")[2] for it in replies] == list(MEMBERS)
-    database: Any = trial.mesh.database
+    database: Any = trial.service.database
     for target, name in [(Session, "before_commit"), (database._adopt(), "commit"), (database._adopt(), "checkout")]:
         assert compare_with(target, name, trial.hook).hook_calls == list("ABCD")
     trial.script["b"] = [habits.fail]
@@ -221,7 +221,7 @@ def test_listeners_of_sqlalchemy_run_for_each_handler(trial: Trial) -> None:
 
 @pytest.mark.parametrize("trial", [Psycopg, AsyncPsycopg, Django], indirect=True)
 def test_a_hook_at_the_checkout_runs_for_each_handler(trial: Trial) -> None:
-    database: Any = trial.mesh.database
+    database: Any = trial.service.database
     with ExitStack() as stack:
         if isinstance(database, Django):
             connection_created.connect(trial.hook)

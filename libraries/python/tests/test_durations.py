@@ -39,12 +39,12 @@ def test_retry_after() -> None:
 
 
 def test_the_deadlines_of_a_flow() -> None:
-    mesh = Service("shop", Psycopg())
-    mesh.flow("order", entry=Ordered, ends=[Stocked], within="1h", steps=[Step(Ordered, [Stocked], within="2m")])
-    assert [it["within_seconds"] for it in mesh.describe()["flows"][0]["steps"]] == [3600, 120]
+    service = Service("shop", Psycopg())
+    service.flow("order", entry=Ordered, ends=[Stocked], within="1h", steps=[Step(Ordered, [Stocked], within="2m")])
+    assert [it["within_seconds"] for it in service.describe()["flows"][0]["steps"]] == [3600, 120]
     for bad in BAD:
         with pytest.raises(DeclarationError, match="the flow late: `within` is"):
-            mesh.flow("late", entry=Ordered, ends=[Stocked], within=bad)
+            service.flow("late", entry=Ordered, ends=[Stocked], within=bad)
 
 
 @pytest.mark.parametrize("name", ["backoff", "backoff_max", "timeout", "give_up_after"])

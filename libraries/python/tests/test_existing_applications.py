@@ -32,14 +32,14 @@ LOOPBACK = {"REMOTE_ADDR": "127.0.0.1"}
 
 
 def test_flask_authenticates_operations_records_routes_and_lets_the_sidecar_pass(start_bed: StartBed) -> None:
-    bed, app = start_bed(mesh := Service("shop", Psycopg())), Flask("store")
-    till, seen = mesh.publisher("till", Stocked, recorded=True), []
+    bed, app = start_bed(service := Service("shop", Psycopg())), Flask("store")
+    till, seen = service.publisher("till", Stocked, recorded=True), []
 
-    @mesh.subscriber()
+    @service.subscriber()
     def stock(tx: Tx, event: Ordered) -> None:
         seen.append(current_app.name)
 
-    @mesh.operation("POST /items/{name}")
+    @service.operation("POST /items/{name}")
     def order(tx: Tx[Ordered], name: str) -> Reply:
         tx.publish(Ordered(name=name))
         return abort(418) if name == "teapot" else Reply.created(f"/items/{name}", request.args["via"])
@@ -54,7 +54,7 @@ def test_flask_authenticates_operations_records_routes_and_lets_the_sidecar_pass
             tx.publish(Stocked(name=name))
         return request.get_json()
 
-    mount(app, mesh)
+    mount(app, service)
     vars(app)["wsgi_app"] = RecordRequests(app.wsgi_app)
     client, ann = app.test_client(), {"user": "ann"}
     assert [client.post("/items/teapot", headers=it).status_code for it in ({}, ann)] == [401, 418]
@@ -72,9 +72,9 @@ def test_flask_authenticates_operations_records_routes_and_lets_the_sidecar_pass
 
 
 def test_any_wsgi_application_keeps_its_other_routes(start_bed: StartBed) -> None:
-    start_bed(mesh := Service("shop", Psycopg()))
+    start_bed(service := Service("shop", Psycopg()))
 
-    @mesh.operation("PUT /items/{name}")
+    @service.operation("PUT /items/{name}")
     def rename(tx: Tx, name: str) -> str:
         return name
 
@@ -82,26 +82,26 @@ def test_any_wsgi_application_keeps_its_other_routes(start_bed: StartBed) -> Non
         start_response("200 OK", [])
         return [b"mine"]
 
-    client = Client(wsgi.application(mesh, own))
+    client = Client(wsgi.application(service, own))
     assert (client.put("/items/a%2Fb").json, client.get("/items/a").text) == ("a/b", "mine")
     below_path = {"SCRIPT_NAME": "/shop", "RAW_URI": "/shop/items/a%2Fb"}
     assert client.put("/items/a%2Fb", environ_overrides=below_path).json == "a/b"
     assert client.put("/items/a", data=b" " * 300_000).status_code == 413
-    assert Client(wsgi.application(mesh)).get("/items/a").status_code == 405
+    assert Client(wsgi.application(service)).get("/items/a").status_code == 405
 
 
-def choose_serializable(mesh: Service[Any], url: str) -> None:
+def choose_serializable(service: Service[Any], url: str) -> None:
     """Sets the level as an application does in its own code."""
-    kind: Any = type(mesh.database)
+    kind: Any = type(service.database)
     if kind is Django:
         connections.settings["default"]["OPTIONS"] = {"isolation_level": psycopg.IsolationLevel.SERIALIZABLE}
     elif kind in (Psycopg, AsyncPsycopg):
         pool: Any = AsyncConnectionPool if kind.is_async else ConnectionPool
         configure = methodcaller("set_isolation_level", psycopg.IsolationLevel.SERIALIZABLE)
-        mesh.database = kind(pool(url, min_size=1, open=False, configure=configure))
+        service.database = kind(pool(url, min_size=1, open=False, configure=configure))
     else:
         create: Any = create_async_engine if kind.is_async else create_engine
-        mesh.database = kind(create(engine_url(url), isolation_level="SERIALIZABLE"))
+        service.database = kind(create(engine_url(url), isolation_level="SERIALIZABLE"))
 
 
 @every_adapter
@@ -119,19 +119,19 @@ def test_handlers_keep_the_application_s_level_and_a_conflict_uses_no_attempt(
     async def stock(tx: Tx, event: Ordered) -> None:
         await sell(tx, event.name)
 
-    mesh, levels = Service("shop", adapter()), list[str]()
-    mesh.subscriber()(styled(mesh, stock))
-    mesh.operation("POST /sales/{name}")(styled(mesh, sell))
-    bed = start_bed(mesh)
+    service, levels = Service("shop", adapter()), list[str]()
+    service.subscriber()(styled(service, stock))
+    service.operation("POST /sales/{name}")(styled(service, sell))
+    bed = start_bed(service)
     bed.sql("insert into item values ('seat', 4)")
     if level == "serializable":
-        choose_serializable(mesh, bed.url)
+        choose_serializable(service, bed.url)
     else:
         bed.sql(f"alter database {bed.url.rpartition('/')[2]} set default_transaction_isolation = '{level}'")
 
     events = [delivery(bed, "stock", name) for name in ("ink", "pen")]
-    assert level in post(mesh, "/mesh/subscribers/stock", events, bed).json["runs_alone"]
-    lost, repeated = (post(mesh, "/mesh/subscribers/stock", events[0], bed) for _ in range(2))
+    assert level in post(service, "/mesh/subscribers/stock", events, bed).json["runs_alone"]
+    lost, repeated = (post(service, "/mesh/subscribers/stock", events[0], bed) for _ in range(2))
     assert (lost.status, lost.headers["mesh-conflict"], repeated.status) == (429, "true", 200)
     assert bed.request("POST /sales/seat").status == 204
     assert (levels, bed.sql("select count from item")) == ([level] * 4, [(0,)])

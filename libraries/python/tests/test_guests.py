@@ -38,9 +38,9 @@ class Item(Base):
 
 
 @asynccontextmanager
-async def own(mesh: Service[Any]) -> AsyncIterator[Any]:
+async def own(service: Service[Any]) -> AsyncIterator[Any]:
     """A connection or a session as the application's other code takes it. It commits at the end of the block."""
-    database: Any = mesh.database
+    database: Any = service.database
     if isinstance(database, Django):
         yield django_connection
         return
@@ -53,8 +53,8 @@ async def own(mesh: Service[Any]) -> AsyncIterator[Any]:
             yield db
 
 
-async def insert(mesh: Service[Any], name: str) -> None:
-    async with own(mesh) as db:
+async def insert(service: Service[Any], name: str) -> None:
+    async with own(service) as db:
         await execute(db, f"insert into item (name) values ('{name}')")
 
 
@@ -62,19 +62,19 @@ class Shop:
     """Its subscriber runs the function that the test gives it, and publishes."""
 
     def __init__(self, start_bed: StartBed, adapter: Adapter) -> None:
-        self.mesh = Service("shop", adapter())
+        self.service = Service("shop", adapter())
 
         async def stock(tx: Tx[Any, Stocked], event: Ordered) -> None:
             await self._work(tx, event.name)
             tx.publish(Stocked(name=event.name))
 
-        self.mesh.subscriber("stock", batch=4)(styled(self.mesh, stock))
-        self.bed = start_bed(self.mesh)
+        self.service.subscriber("stock", batch=4)(styled(self.service, stock))
+        self.bed = start_bed(self.service)
 
     def deliver(self, work: Callable[[Any, str], Any], *names: str) -> Any:
         self._work = work
         events = [delivery(self.bed, "stock", name) for name in names or ["pen"]]
-        return post(self.mesh, ROUTE, events if names else events[0], self.bed)
+        return post(self.service, ROUTE, events if names else events[0], self.bed)
 
 
 def names(bed: Bed) -> list[str]:
@@ -86,13 +86,13 @@ def test_only_an_explicit_second_connection_outlives_a_failure(start_reused_bed:
     shop = Shop(start_reused_bed, adapter)
 
     async def restock(tx: Any, name: str) -> None:
-        await insert(shop.mesh, name)
+        await insert(shop.service, name)
         assert await scalar(tx.db, f"select count(*) from item where name = '{name}'") == 1
 
     async def fail(tx: Any, name: str) -> None:
         await restock(tx, name)
         with outside_transaction():
-            await insert(shop.mesh, "audit")
+            await insert(shop.service, "audit")
         await restock(tx, "ink")
         raise ValueError("the stock is closed")
 
@@ -108,14 +108,14 @@ def test_a_rollback_fails_the_handler_only_after_a_write(start_reused_bed: Start
 
     async def roll_back(statement: str) -> None:
         with suppress(LookupError):
-            async with own(shop.mesh) as db:
+            async with own(shop.service) as db:
                 await execute(db, statement)
                 raise LookupError
 
     async def go_on(tx: Any, name: str) -> None:
-        await insert(shop.mesh, name)
+        await insert(shop.service, name)
         await roll_back("select 1 from item for update")
-        async with own(shop.mesh) as db:
+        async with own(shop.service) as db:
             with suppress(LookupError):
                 async with savepoint(db):
                     tx.publish(Stocked(name="undone"))
@@ -133,10 +133,10 @@ def test_a_batch_sees_the_statements_that_join(start_reused_bed: StartBed, adapt
     shop = Shop(start_reused_bed, adapter)
 
     async def set_tenant(_: Any, name: str) -> None:
-        async with own(shop.mesh) as db:
+        async with own(shop.service) as db:
             await execute(db, f"select set_config('shop.tenant', '{name}', true)")
 
-    assert len(shop.deliver(lambda _, name: insert(shop.mesh, name), "ink", "pad").json["handler_ms"]) == 2
+    assert len(shop.deliver(lambda _, name: insert(shop.service, name), "ink", "pad").json["handler_ms"]) == 2
     assert shop.bed.sql("select count(*), count(distinct xmin::text) from item") == [(2, 1)]
     assert shop.deliver(set_tenant, "cup", "mug").json["handler_ms"] == []
 
@@ -146,21 +146,21 @@ def test_background_work_is_neither_lost_nor_cut_in_two(start_reused_bed: StartB
     shop, tasks = Shop(start_reused_bed, adapter), []
 
     async def straddle(has_begun: asyncio.Event) -> None:
-        async with own(shop.mesh) as db:
+        async with own(shop.service) as db:
             await execute(db, "insert into item (name) values ('first')")
             has_begun.set()
             await execute(db, "insert into item (name) values ('second')")
-        async with own(shop.mesh) as db:
+        async with own(shop.service) as db:
             await execute(db, "update item set count = 1")
 
     async def start(*_: Any) -> None:
-        await asyncio.gather(insert(shop.mesh, "ink"), insert(shop.mesh, "pad"))
+        await asyncio.gather(insert(shop.service, "ink"), insert(shop.service, "pad"))
         has_begun = asyncio.Event()
         tasks.append(asyncio.create_task(straddle(has_begun)))
         await has_begun.wait()
 
     async def leave_and_fail(*_: Any) -> None:
-        tasks.append(asyncio.create_task(insert(shop.mesh, "later")))
+        tasks.append(asyncio.create_task(insert(shop.service, "later")))
         raise ValueError
 
     assert [shop.deliver(start).status, shop.deliver(leave_and_fail).status] == [200, 500]
@@ -173,7 +173,7 @@ def test_background_work_is_neither_lost_nor_cut_in_two(start_reused_bed: StartB
 @pytest.mark.parametrize("adapter", [SQLAlchemy, AsyncSQLAlchemy])
 def test_what_a_session_has_not_flushed_is_never_dropped(start_reused_bed: StartBed, adapter: Adapter) -> None:
     shop = Shop(start_reused_bed, adapter)
-    database: Any = shop.mesh.database
+    database: Any = shop.service.database
 
     async def leave_open(_: Any, name: str) -> None:
         database.sessions().add(Item(name=name))
@@ -195,7 +195,7 @@ def test_what_a_session_has_not_flushed_is_never_dropped(start_reused_bed: Start
 
 def test_a_scoped_session_starts_afresh_and_an_earlier_connection_cannot_write(start_reused_bed: StartBed) -> None:
     shop = Shop(start_reused_bed, SQLAlchemy)
-    database: Any = shop.mesh.database
+    database: Any = shop.service.database
     session = scoped_session(database.sessions, scopefunc=lambda: "one for all")
 
     async def add(_: Any, name: str) -> None:
@@ -242,9 +242,9 @@ def test_the_session_of_flask_sqlalchemy_joins_also_after_a_login(start_reused_b
     db = Extension(app)
     with app.app_context():
         engine = db.engine
-    mesh, attempts = Service("shop", SQLAlchemy(engine)), []
+    service, attempts = Service("shop", SQLAlchemy(engine)), []
 
-    @mesh.subscriber()
+    @service.subscriber()
     def stock(tx: Tx[Any, Stocked], event: Ordered) -> None:
         db.session.add(Item(name=g.setdefault("name", event.name)))
         if event.name == "ink":
@@ -257,12 +257,12 @@ def test_the_session_of_flask_sqlalchemy_joins_also_after_a_login(start_reused_b
     def log_in() -> None:
         g.item = db.session.scalar(select(Item).filter_by(name="pen"))
 
-    @mesh.operation("POST /counts")
+    @service.operation("POST /counts")
     def count(tx: Tx[Any, Stocked]) -> None:
         g.item.count += 1
         tx.publish(Stocked(name="pen"))
 
-    mount(app, mesh)
+    mount(app, service)
     client, ink = app.test_client(), delivery(bed, "stock", "ink")
     events = [delivery(bed, "stock", "pen"), ink, ink]
     assert [client.post(ROUTE, json=event).status_code for event in events] == [200, 500, 200]

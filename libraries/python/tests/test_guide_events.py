@@ -14,7 +14,7 @@ from sagamesh.psycopg import Psycopg
 from sagamesh.testing import SagaTest, StartBed
 from shop import send
 
-mesh = Service("trips", Psycopg())
+service = Service("trips", Psycopg())
 app = FastAPI()
 
 
@@ -45,7 +45,7 @@ class TripCancelled(TripEvent, service="trips"): ...
 class TicketsIssued(TripEvent, service="trips"): ...
 
 
-@mesh.saga
+@service.saga
 class Tickets(Saga):
     is_confirmed: bool = False
     is_paid: bool = False
@@ -85,7 +85,7 @@ class LegBooked(LegEvent, service="flights"): ...
 class LegRefused(LegEvent, service="flights"): ...
 
 
-@mesh.saga
+@service.saga
 class Tour(Saga, key="trip_id"):
     legs: Join[UUID] = Join()
 

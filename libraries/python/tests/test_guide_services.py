@@ -55,7 +55,7 @@ class DayClosed(Event, service="shop", key="at"):
     at: str = Field(description="When it ended.")
 
 
-mesh = Service("shop", Psycopg())
+service = Service("shop", Psycopg())
 
 
 class NewPayment(BaseModel):
@@ -72,7 +72,7 @@ def tenant(request: Request) -> dict[str, str]:
     return {"tenant": request.header("x-tenant")}
 
 
-@mesh.operation("POST /payments", context=tenant, outcome=paid)
+@service.operation("POST /payments", context=tenant, outcome=paid)
 def request_payment(tx: Tx[PaymentRequested], body: NewPayment) -> Reply:
     tx.db.execute("insert into payment (trip_id, tenant) values (%s, %s)", [body.trip_id, tx.context["tenant"]])
     tx.publish(PaymentRequested(trip_id=body.trip_id, cents=body.cents))
@@ -83,7 +83,7 @@ class Notice(BaseModel):
     trip_id: UUID
 
 
-@mesh.operation("POST /webhooks/paid")
+@service.operation("POST /webhooks/paid")
 def note_payment(tx: Tx[PaymentReceived], notice: Notice) -> None:
     tx.continue_flow(notice.trip_id)
     if not tx.db.execute("select 1 from payment where trip_id = %s", [notice.trip_id]).rowcount:
@@ -125,7 +125,7 @@ def abandon(tx: Tx[ChargeAbandoned | VoidRequested], payment: PaymentRequested, 
     tx.schedule(void, "1h")
 
 
-@mesh.call(attempts=1000)
+@service.call(attempts=1000)
 def void_charge(call: Call, void: VoidRequested) -> None:
     provider.void(void.charge_key, call.idempotency_key)
 
@@ -136,28 +136,28 @@ def record_charge(tx: Tx[CardDeclined], payment: PaymentRequested, charge: Charg
         tx.publish(CardDeclined(trip_id=payment.trip_id))
 
 
-@mesh.call(record=record_charge, attempts=70, give_up=abandon, give_up_after="10m")
+@service.call(record=record_charge, attempts=70, give_up=abandon, give_up_after="10m")
 def charge_card(call: Call, payment: PaymentRequested) -> Charge:
     return provider.charge(payment.cents, call.idempotency_key, timeout=call.seconds_left())
 
 
-@mesh.subscriber()
+@service.subscriber()
 def start_deadline(tx: Tx[PaymentDue], payment: PaymentRequested) -> None:
     tx.schedule(PaymentDue(trip_id=payment.trip_id), timedelta(minutes=15))
 
 
-@mesh.subscriber()
+@service.subscriber()
 def check_deadline(tx: Tx[PaymentMissed], due: PaymentDue) -> None:
     if tx.db.execute("select 1 from payment where trip_id = %s and not is_paid for update", [due.trip_id]).rowcount:
         tx.publish(PaymentMissed(trip_id=due.trip_id))
 
 
-@mesh.subscriber()
+@service.subscriber()
 def stop_deadline(tx: Tx, payment: PaymentReceived) -> None:
     tx.cancel_scheduled(PaymentDue, payment.trip_id)
 
 
-@mesh.cron("0 18 * * MON-FRI", time_zone="Europe/Berlin")
+@service.cron("0 18 * * MON-FRI", time_zone="Europe/Berlin")
 def close_day(effects: Effects[DayClosed], due: datetime) -> None:
     effects.publish(DayClosed(at=due.isoformat()))
 
@@ -168,7 +168,7 @@ TRIP = UUID(int=1)
 @pytest.fixture
 def bed(start_bed: StartBed) -> Bed:
     """A bed in which TRIP has an open payment."""
-    bed = start_bed(mesh)
+    bed = start_bed(service)
     bed.sql(TABLE)
     bed.sql("insert into payment (trip_id) values (%s)", [TRIP])
     return bed

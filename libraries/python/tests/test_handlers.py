@@ -46,8 +46,8 @@ class Shop:
     bed: Bed
     act: Callable[[Any, str], Any]
 
-    def __init__(self, mesh: Service[Any]) -> None:
-        self.mesh, self.importer, act = mesh, mesh.publisher("import", Stocked), self._act
+    def __init__(self, service: Service[Any]) -> None:
+        self.service, self.importer, act = service, service.publisher("import", Stocked), self._act
 
         async def stock(tx: Tx[Any, Stocked | Expired], event: Ordered) -> None:
             await act(tx, event.name)
@@ -77,22 +77,22 @@ class Shop:
             await act(tx, "step")
 
         class Steps:
-            ordered = step("count")(styled(mesh, counted))
+            ordered = step("count")(styled(service, counted))
 
         class Tally(Saga, Steps):
             count: int = 0
 
-        self.tally = mesh.saga(Tally)
-        mesh.subscriber(batch=4, reset=styled(mesh, clear))(styled(mesh, stock))
-        operation = mesh.operation("POST /items/{name}", outcome=styled(mesh, outcome))(styled(mesh, order))
-        mesh.redo(operation)(styled(mesh, order_again))
-        mesh.call(record=styled(mesh, note))(quote)
+        self.tally = service.saga(Tally)
+        service.subscriber(batch=4, reset=styled(service, clear))(styled(service, stock))
+        operation = service.operation("POST /items/{name}", outcome=styled(service, outcome))(styled(service, order))
+        service.redo(operation)(styled(service, order_again))
+        service.call(record=styled(service, note))(quote)
 
     async def _act(self, tx: Any, name: str) -> None:
         await self.act(tx, name)
 
     def post(self, path: str, body: Any = b"", **headers: str) -> Answer:
-        return post(self.mesh, path, body, self.bed, headers=headers)
+        return post(self.service, path, body, self.bed, headers=headers)
 
     def deliver(self, *names: str, **ticket: Any) -> Answer:
         return self.post("/mesh/subscribers/stock", [delivery(self.bed, "stock", it, **ticket) for it in names])
@@ -104,8 +104,8 @@ class Shop:
 @pytest.fixture(params=ADAPTERS)
 def shop(start_reused_bed: StartBed, request: pytest.FixtureRequest) -> Iterator[Shop]:
     shop = Shop(Service("shop", request.param()))
-    shop.bed = start_reused_bed(shop.mesh)
-    with own_pool(shop.mesh, shop.bed.url):
+    shop.bed = start_reused_bed(shop.service)
+    with own_pool(shop.service, shop.bed.url):
         yield shop
 
 
@@ -172,12 +172,12 @@ def test_a_branch_that_outlives_its_handler_writes_nothing(shop: Shop) -> None:
         raise Reject("no")
 
     async def act(tx: Any, name: str) -> None:
-        if shop.mesh.database.is_async:
+        if shop.service.database.is_async:
             has_begun = asyncio.Event()
             branches.append(asyncio.ensure_future(write(tx.db, has_begun.set, in_savepoint=name == "nested")))
             await asyncio.gather(branches[-1], fail(has_begun))
         # Django lets only the handler's own thread open a cursor.
-        if isinstance(shop.mesh.database, Django):
+        if isinstance(shop.service.database, Django):
             tx.db.inc_thread_sharing()
         begun = SimpleQueue[None]()
         branches.append(threads.submit(drive, write(tx.db, partial(begun.put, None), in_savepoint=False)))
@@ -224,7 +224,7 @@ def test_the_effects_of_a_savepoint_are_dropped_with_its_rows(shop: Shop) -> Non
         tx.schedule(Expired(name=name), timedelta(days=1))
 
     async def as_the_application() -> None:
-        async with shop.mesh.database.transaction() as db:
+        async with shop.service.database.transaction() as db:
             block = shop.importer.within(db)
             async with block._inner as tx:
                 await use_savepoints(tx, "own")
@@ -235,7 +235,7 @@ def test_the_effects_of_a_savepoint_are_dropped_with_its_rows(shop: Shop) -> Non
     shop.act = use_savepoints
     assert "savepoint" in shop.deliver("pen", "ink").json["runs_alone"]
     assert [shop.deliver(name).status for name in ("pen", "ink")] == [200, 200]
-    shop.bed._wait(run(as_the_application(), is_async=shop.mesh.database.is_async))
+    shop.bed._wait(run(as_the_application(), is_async=shop.service.database.is_async))
     places = ("before", "released", "after")
     assert shop.published() == [f"{name}-{place}" for name in ("pen", "ink", "own") for place in places]
     assert shop.bed.sql("select partition_key from mesh.scheduled") == [("pen",)]
@@ -270,23 +270,25 @@ def test_savepoints_in_sql_are_read_as_postgresql_does(script: list[int | str], 
 
 
 def test_a_handler_reads_a_saga_on_the_only_connection(shop: Shop) -> None:
-    mesh, counts = shop.mesh, []
+    service, counts = shop.service, []
 
     async def act(tx: Any, name: str) -> None:
         if name != "step":
             await execute(tx.db, "update mesh.saga_state set state = json_build_object('count', 5)")
-            state = await invoke(mesh.aread_saga if mesh.database.is_async else mesh.read_saga, shop.tally, "pen")
+            state = await invoke(
+                service.aread_saga if service.database.is_async else service.read_saga, shop.tally, "pen"
+            )
             counts.append(state.count)
 
     shop.act = act
     assert shop.post("/mesh/subscribers/count", step_of(shop.bed, "pen")).status == 200
-    assert shop.bed._wait(mesh.aread_saga(shop.tally, "pen")) == shop.tally(count=1)
+    assert shop.bed._wait(service.aread_saga(shop.tally, "pen")) == shop.tally(count=1)
     assert (shop.deliver("pen").status, counts) == (200, [5])
 
 
 @pytest.mark.parametrize("shop", [SQLAlchemy, AsyncSQLAlchemy], indirect=True)
 def test_commit_listeners_run_once_and_around_the_real_commit(shop: Shop) -> None:
-    database: Any = shop.mesh.database
+    database: Any = shop.service.database
     seen: list[tuple[str, int]] = []
 
     class Audited(Session):
@@ -397,7 +399,7 @@ def test_a_transaction_that_outlives_its_timeout_gives_its_connection_back(shop:
         await execute(tx.db, "insert into item (name) values ('contested')")
         if name == "stuck":
             has_begun.set()
-            await invoke(asyncio.Event().wait if shop.mesh.database.is_async else may_end.wait)
+            await invoke(asyncio.Event().wait if shop.service.database.is_async else may_end.wait)
         elif name == "slow":
             await execute(tx.db, "select pg_sleep(3600)")
 

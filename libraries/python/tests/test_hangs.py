@@ -23,17 +23,17 @@ from sagamesh.fastapi import mount
 from sagamesh.psycopg import Psycopg
 from shop import Answer, Ordered, cloud_event, send, until
 
-mesh = Service("shop", Psycopg())
+service = Service("shop", Psycopg())
 provider = threading.Event()
 cancelled: list[str] = []
 
 
-@mesh.call(timeout="50ms")
+@service.call(timeout="50ms")
 def blocking(call: Call, event: Ordered) -> None:
     provider.wait()
 
 
-@mesh.call(timeout=timedelta(milliseconds=50))
+@service.call(timeout=timedelta(milliseconds=50))
 async def awaiting(call: Call, event: Ordered) -> None:
     try:
         await asyncio.Event().wait()
@@ -41,7 +41,7 @@ async def awaiting(call: Call, event: Ordered) -> None:
         cancelled.append(event.name)
 
 
-@mesh.call(timeout="2m")
+@service.call(timeout="2m")
 def quick(call: Call, event: Ordered) -> None:
     pass
 
@@ -49,13 +49,13 @@ def quick(call: Call, event: Ordered) -> None:
 running: list[Call] = []
 
 
-@mesh.call(timeout="1h")
+@service.call(timeout="1h")
 def patient(call: Call, event: Ordered) -> None:
     running.append(call)
     provider.wait()
 
 
-@mesh.call(timeout="1h")
+@service.call(timeout="1h")
 async def patient_awaiting(call: Call, event: Ordered) -> None:
     running.append(call)
     await awaiting(call, event)
@@ -72,7 +72,7 @@ def _silent_provider() -> Iterator[None]:
 
 async def call(name: str, app: Any = None) -> Answer:
     headers = {"webhook-id": str(uuid4())}
-    sent = send(app or application(mesh), f"POST /mesh/subscribers/{name}", cloud_event("pen"), headers)
+    sent = send(app or application(service), f"POST /mesh/subscribers/{name}", cloud_event("pen"), headers)
     return await asyncio.wait_for(sent, 120)
 
 
@@ -96,11 +96,11 @@ def test_an_attempt_ends_when_the_sidecar_hangs_up(framework: str, name: str) ->
 
         await asyncio.wait_for(call(name, lambda scope, _, respond: app(scope, receive, respond)), 120)
 
-    app: Any = {"none": application(mesh), "fastapi": FastAPI(), "django": get_asgi_application()}[framework]
+    app: Any = {"none": application(service), "fastapi": FastAPI(), "django": get_asgi_application()}[framework]
     if framework == "fastapi":
-        mount(app, mesh)
+        mount(app, service)
     # Django sends no response to a client that has left.
-    with override_settings(ROOT_URLCONF=tuple(urls(mesh))), suppress(IndexError):
+    with override_settings(ROOT_URLCONF=tuple(urls(service))), suppress(IndexError):
         asyncio.run(scenario())
     assert cancelled == ["pen"] * (name == "patient-awaiting")
     with pytest.raises(TimeoutError):
@@ -115,7 +115,7 @@ def test_an_attempt_whose_thread_comes_too_late_never_starts() -> None:
     waiting: list[Callable[[], Any]] = []
     request, host = Request({"webhook-id": str(uuid4())}, b""), Host(in_spare_thread=without_a_thread)
     with pytest.raises(TimeoutError):
-        asyncio.run(_sidecar.dispatch(mesh, "subscribers", "blocking", cloud_event("pen"), request, host))
+        asyncio.run(_sidecar.dispatch(service, "subscribers", "blocking", cloud_event("pen"), request, host))
     provider.set()
     with pytest.raises(TimeoutError, match="blocking took more than"):
         waiting[0]()
@@ -123,7 +123,7 @@ def test_an_attempt_whose_thread_comes_too_late_never_starts() -> None:
 
 def test_django_answers_without_a_hung_call_under_asgi_and_wsgi() -> None:
     headers = {"host": "127.0.0.1", "webhook-id": str(uuid4())}
-    with override_settings(ROOT_URLCONF=tuple(urls(mesh))):
+    with override_settings(ROOT_URLCONF=tuple(urls(service))):
         assert "took more than" in asyncio.run(call("blocking", get_asgi_application())).text
         answer = Client().post("/mesh/subscribers/blocking", cloud_event("pen"), "application/json", headers=headers)
         assert b"took more than" in answer.content
@@ -131,7 +131,7 @@ def test_django_answers_without_a_hung_call_under_asgi_and_wsgi() -> None:
 
 def test_other_work_goes_on_until_too_many_threads_hang(monkeypatch: pytest.MonkeyPatch) -> None:
     async def health() -> int:
-        return (await send(application(mesh), "POST /mesh/health/program", {})).status
+        return (await send(application(service), "POST /mesh/health/program", {})).status
 
     async def scenario() -> None:
         assert {it.status for it in await asyncio.gather(*(call("blocking") for _ in range(70)))} == {500}

@@ -12,14 +12,14 @@ SERVICE = """
 from sagamesh import Service
 from sagamesh.psycopg import Psycopg
 {above}
-mesh = Service("shop", Psycopg())
+service = Service("shop", Psycopg())
 import second
 if __name__ == "__main__":
-    mesh.main()
+    service.main()
 """
 SECOND = """
 import {module}
-{module}.mesh.publisher("moved")
+{module}.service.publisher("moved")
 """
 
 

@@ -72,20 +72,20 @@ def test_deliveries_share_a_transaction_record_their_rows_and_follow_savepoints(
         called.append(function)
         return await select(db, function, *arguments)
 
-    mesh, called = Service("shop", adapter(), batch=8), list[str]()
-    mesh.subscriber()(styled(mesh, stock))
-    mesh.capture("item", keys={"name": "name"}, as_found=True)
-    bed, select = start_bed(mesh), mesh.database.select
-    monkeypatch.setattr(mesh.database, "select", noting)
+    service, called = Service("shop", adapter(), batch=8), list[str]()
+    service.subscriber()(styled(service, stock))
+    service.capture("item", keys={"name": "name"}, as_found=True)
+    bed, select = start_bed(service), service.database.select
+    monkeypatch.setattr(service.database, "select", noting)
     bed.sql("insert into item (name) values ('ink'), ('pen'), ('saved')")
-    with override_settings(ROOT_URLCONF=tuple(urls(mesh)), MIDDLEWARE=[DJANGO_COMMENTER]):
-        app = get_asgi_application() if adapter is Django else application(mesh)
+    with override_settings(ROOT_URLCONF=tuple(urls(service)), MIDDLEWARE=[DJANGO_COMMENTER]):
+        app = get_asgi_application() if adapter is Django else application(service)
         for names in (["saved"], ["ink", "pen"]):
             answer = bed._wait(send(app, "POST /mesh/subscribers/stock", [delivery(bed, "stock", it) for it in names]))
             assert (answer.status, len(answer.json["handler_ms"])) == (200, len(names))
     assert bed.sql("select partition_key from mesh.outbox order by 1") == [("ink",), ("pen",), ("saved",)]
     assert called.count("record_rows") == 3
-    assert post(mesh, "/mesh/health/program", {}, bed).status == 204
+    assert post(service, "/mesh/health/program", {}, bed).status == 204
 
 
 @pytest.mark.parametrize("adapter", [Psycopg, AsyncPsycopg, SQLAlchemy, AsyncSQLAlchemy, Django])
@@ -93,7 +93,7 @@ def test_requests_share_a_transaction_and_a_publisher_publishes(
     start_reused_bed: StartBed, monkeypatch: pytest.MonkeyPatch, adapter: Adapter
 ) -> None:
     async def publish() -> None:
-        async with shop.mesh.database.transaction() as db, shop.importer.within(db)._inner as tx:
+        async with shop.service.database.transaction() as db, shop.importer.within(db)._inner as tx:
             tx.publish(Stocked(name="imported"))
 
     monkeypatch.setenv("TESTKIT_PATIENT", "1")
@@ -101,18 +101,18 @@ def test_requests_share_a_transaction_and_a_publisher_publishes(
     shop = Shop(adapter(), start_reused_bed)
     answers = shop.together(shop.request("lone", route="alone"), *map(shop.request, "abc"))
     assert ([it.status for it in answers], shop.transactions()) == ([200] * 4, 2)
-    shop.bed._wait(run(publish(), is_async=shop.mesh.database.is_async))
+    shop.bed._wait(run(publish(), is_async=shop.service.database.is_async))
     assert shop.bed.sql("select count(*) from mesh.outbox") == [(5,)]
 
 
 def test_migrate_runs_its_file_as_it_is(
     start_reused_bed: StartBed, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
-    mesh = Service("shop", Psycopg(), schema=tmp_path / "schema.sql")
-    bed = start_reused_bed(mesh)
+    service = Service("shop", Psycopg(), schema=tmp_path / "schema.sql")
+    bed = start_reused_bed(service)
     monkeypatch.setenv("MESH_DATABASE_URL", bed.url)
     monkeypatch.setattr(sys, "argv", ["shop", "migrate"])
     for text in ("\n", "/* No tables yet. */", "select 1;\ninsert into item values ('100% %s é'); -- the end"):
         (tmp_path / "schema.sql").write_text(text, encoding="utf-8")
-        mesh.main()
+        service.main()
     assert bed.sql("select name from item") == [("100% %s é",)]

@@ -38,13 +38,13 @@ class Order(BaseModel):
 
 
 def shop() -> Service[Any]:
-    mesh = Service("shop", Psycopg())
+    service = Service("shop", Psycopg())
 
     def stocked(tx: Tx, name: str) -> Any:
         row = tx.db.execute("select count from item where name = %s and count > 0", [name]).fetchone()
         return row and {"count": row[0], "tenant": tx.context["tenant"]}
 
-    @mesh.operation("POST /items/{name}", outcome=stocked, context=lambda request: {"tenant": "acme"})
+    @service.operation("POST /items/{name}", outcome=stocked, context=lambda request: {"tenant": "acme"})
     def order(tx: Tx[Ordered | Expired], name: str, order: Order) -> Reply:
         """Orders an item."""
         tx.db.execute("insert into item values (%s, %s)", [name, order.size.count])
@@ -55,7 +55,7 @@ def shop() -> Service[Any]:
             raise errors[name]
         return Reply.created(f"/items/{name}", {"id": tx.derive_id("item")}).awaiting(name)
 
-    return mesh
+    return service
 
 
 def order(app: Any, name: str, count: int = 0, **headers: str) -> Answer:
@@ -89,15 +89,15 @@ ACCOUNT = b'{"password": "hush-1", "doors": [{"doorCode": "hush-2"}], "answer": 
 
 
 def accounts() -> Service[Any]:
-    mesh = Service("shop", Psycopg())
+    service = Service("shop", Psycopg())
 
-    @mesh.operation("POST /accounts/{name}/{code}", secret=["answer"], batch=8)
+    @service.operation("POST /accounts/{name}/{code}", secret=["answer"], batch=8)
     def sign_up(tx: Tx[Ordered], name: str, code: Secret[int], account: Account) -> dict[str, Any]:
         assert (code.get_secret_value(), account.password[:4]) == (4711004711, "hush")
         tx.publish(Ordered(name=name))
         return {"api_key": "hush-4"} if name == "vault" else {"id": tx.derive_id("account")}
 
-    return mesh
+    return service
 
 
 async def sign_up(app: Any, name: str = "ann", body: bytes = ACCOUNT, **headers: str) -> Answer:
@@ -115,8 +115,8 @@ def test_a_key_belongs_to_its_caller_and_no_secret_is_stored(start_bed: StartBed
     async def burst() -> list[Answer]:
         return await asyncio.gather(*(sign_up(app, "vault", login=f"user-{n}") for n in range(6)))
 
-    bed, app = start_bed(mesh := accounts()), FastAPI()
-    mount(app, mesh, dependencies=[Depends(authenticate)])
+    bed, app = start_bed(service := accounts()), FastAPI()
+    mount(app, service, dependencies=[Depends(authenticate)])
     done, repeated, refused = (200, False), (200, True), (422, False)
     assert [status(authorization=it) for it in ("hush-5", "hush-5", "hush-6")] == [done, repeated, refused]
     assert status(ACCOUNT.replace(b"hush-1", b"hush-7"), authorization="hush-5") == refused
@@ -136,7 +136,7 @@ def test_a_key_holds_between_this_library_and_one_that_names_no_caller(start_bed
         request = dumps_with_raw({**fields, "path": {"name": name, "code": "4711004711"}}, "body", ACCOUNT.decode())
         return f"select mesh.claim_request('{request}')"
 
-    bed, app = start_bed(mesh := accounts()), application(mesh)
+    bed, app = start_bed(service := accounts()), application(service)
     bed.sql(claim_as_before("old") + """; select mesh.apply('{"effects": [[]], "reply": {"status": 201}}')""")
     assert asyncio.run(sign_up(app, "old", authorization="hush-5")).status == 201
     assert asyncio.run(sign_up(app, "old", ACCOUNT.replace(b"hush-1", b"hush-7"))).status == 422
@@ -152,24 +152,24 @@ def test_flask_and_django_name_their_users(start_bed: StartBed, django_shop: tup
 
         return logged_in
 
-    mesh, _, patterns = django_shop
-    patterns += urls(mesh, decorators=[csrf_exempt, log_in])
+    service, _, patterns = django_shop
+    patterns += urls(service, decorators=[csrf_exempt, log_in])
     logins = ("ada", "bob", "ada")
     answers = [order(get_asgi_application(), "pen", login=it, idempotency_key="k") for it in logins]
     assert [(it.status, "idempotency-replayed" in it.headers) for it in answers] == [(204, False)] * 2 + [(204, True)]
 
-    start_bed(mesh := accounts())
+    start_bed(service := accounts())
     app = flask.Flask("shop")
     app.before_request(lambda: setattr(flask.g, "user", flask.request.headers["login"]))
-    mount_into_flask(app, mesh)
+    mount_into_flask(app, service)
     post_as = partial(app.test_client().post, "/accounts/ann/4711004711", data=ACCOUNT, content_type="application/json")
     ada, bob, again = (post_as(headers={"login": it, "idempotency-key": "k"}).json for it in logins)
     assert ada == again != bob
 
 
 def test_a_refused_or_failed_request_changes_nothing(start_bed: StartBed) -> None:
-    bed = start_bed(mesh := shop())
-    answers = [order(application(mesh), name) for name in ("refused", "crash", "two%20words", "pen", "pen")]
+    bed = start_bed(service := shop())
+    answers = [order(application(service), name) for name in ("refused", "crash", "two%20words", "pen", "pen")]
     assert [answer.status for answer in answers] == [409, 500, 422, 201, 409]
     assert answers[1].headers["content-type"] == "application/problem+json"
     assert "secret" not in answers[1].text
@@ -195,16 +195,16 @@ def test_a_bad_request_is_told_its_fault(body: bytes, headers: dict[str, str], s
 
 
 def test_a_body_with_a_byte_order_mark_is_read(start_bed: StartBed) -> None:
-    start_bed(mesh := shop())
-    assert post(mesh, "/items/pen", b'\xef\xbb\xbf{"size":\r\n{"count": 1}}\r\n').status == 201
+    start_bed(service := shop())
+    assert post(service, "/items/pen", b'\xef\xbb\xbf{"size":\r\n{"count": 1}}\r\n').status == 201
 
 
 def test_a_client_waits_for_the_outcome_or_gets_the_reply_in_time(start_bed: StartBed) -> None:
-    bed = start_bed(mesh := shop())
-    late = order(application(mesh), "pen", prefer="wait=1", idempotency_key="k")
+    bed = start_bed(service := shop())
+    late = order(application(service), "pen", prefer="wait=1", idempotency_key="k")
     assert (late.status, "preference-applied" in late.headers) == (201, False)
     bed.sql("update item set count = 3")
-    again = order(application(mesh), "pen", prefer="wait=60", idempotency_key="k")
+    again = order(application(service), "pen", prefer="wait=60", idempotency_key="k")
     assert (again.status, again.json) == (200, {"count": 3, "tenant": "acme"})
     assert again.headers["preference-applied"] == "wait=60"
 
@@ -218,14 +218,14 @@ def test_an_operation_may_wait_unasked_and_answer_a_failed_flow_with_any_status(
             raise Problem.conflict("sold out")
         return Reply(402, {"error": "declined"})
 
-    start_bed(mesh := Service("shop", Psycopg()))
+    start_bed(service := Service("shop", Psycopg()))
 
-    @mesh.operation("POST /checkout/{how}", outcome=refusal, wait="30s")
+    @service.operation("POST /checkout/{how}", outcome=refusal, wait="30s")
     def check_out(tx: Tx, how: str, note: Note) -> Reply:
         return Reply.accepted("pending").awaiting(how)
 
     # The body is left out, because its only field is optional.
-    problem, reply = (post(mesh, f"/checkout/{how}", b"") for how in ("problem", "reply"))
+    problem, reply = (post(service, f"/checkout/{how}", b"") for how in ("problem", "reply"))
     assert (problem.status, problem.json["detail"], "preference-applied" in problem.headers) == (409, "sold out", False)
     assert (reply.status, reply.json, reply.headers["content-type"]) == (402, {"error": "declined"}, "application/json")
 
@@ -245,13 +245,13 @@ def test_fastapi_authenticates_and_documents_operations_and_lets_the_sidecar_pas
         if authorization != "Bearer ada":
             raise HTTPException(401)
 
-    bed, app = start_bed(mesh := shop()), FastAPI(dependencies=[Depends(authenticate)])
+    bed, app = start_bed(service := shop()), FastAPI(dependencies=[Depends(authenticate)])
 
-    @mesh.subscriber()
+    @service.subscriber()
     def stock(tx: Tx, event: Ordered) -> None:
         pass
 
-    mount(app, mesh)
+    mount(app, service)
     assert order(app, "pen").status == 401
     assert order(app, "teapot", authorization="Bearer ada").status == 418
     assert order(app, "pen", authorization="Bearer ada").status == 201
@@ -265,33 +265,33 @@ def test_fastapi_authenticates_and_documents_operations_and_lets_the_sidecar_pas
 
     with pytest.raises(DeclarationError, match="mount shop after its operations"):
 
-        @mesh.operation("POST /late")
+        @service.operation("POST /late")
         def late(tx: Tx) -> None:
             pass
 
 
 @pytest.fixture
 def django_shop(start_bed: StartBed) -> Iterator[tuple[Service[Any], Bed, list[Any]]]:
-    mesh, urlconf = Service("shop", Django()), ModuleType("urls")
+    service, urlconf = Service("shop", Django()), ModuleType("urls")
     patterns = urlconf.__dict__["urlpatterns"] = []
 
-    @mesh.operation("POST /items/{name}")
+    @service.operation("POST /items/{name}")
     def order(tx: DjangoTx[Ordered], name: str) -> None:
         tx.publish(Ordered(name=name))
         if name == "unknown":
             raise Http404
 
-    @mesh.subscriber()
+    @service.subscriber()
     def stock(tx: DjangoTx[Stocked], event: Ordered) -> None:
         tx.publish(Stocked(name=event.name))
 
     with override_settings(ROOT_URLCONF=urlconf):
-        yield mesh, start_bed(mesh), patterns
+        yield service, start_bed(service), patterns
 
 
 def test_django_asks_clients_for_a_csrf_token_and_not_the_sidecar(django_shop: tuple[Any, Bed, list[Any]]) -> None:
-    mesh, bed, patterns = django_shop
-    patterns += urls(mesh)
+    service, bed, patterns = django_shop
+    patterns += urls(service)
     app = get_asgi_application()
     assert order(app, "pen").status == 403
     assert asyncio.run(send(app, "POST /mesh/subscribers/stock", delivery(bed, "stock", "pen"))).status == 200
@@ -299,8 +299,8 @@ def test_django_asks_clients_for_a_csrf_token_and_not_the_sidecar(django_shop: t
 
 
 def test_django_answers_its_own_errors_after_the_rollback(django_shop: tuple[Any, Bed, list[Any]]) -> None:
-    mesh, bed, patterns = django_shop
-    patterns += urls(mesh, decorators=[csrf_exempt])
+    service, bed, patterns = django_shop
+    patterns += urls(service, decorators=[csrf_exempt])
     app = get_asgi_application()
     assert [order(app, name).status for name in ("unknown", "pen")] == [404, 204]
     assert asyncio.run(send(app, "GET /items/pen")).headers["allow"] == "POST"

@@ -40,28 +40,28 @@ def shop(adapter: Adapter) -> Service[Any]:
         tx.publish(Stocked(name=body.name))
         return {"text": TEXT}
 
-    mesh = Service("shop", adapter())
-    mesh.operation("POST /orders")(styled(mesh, order))
-    return mesh
+    service = Service("shop", adapter())
+    service.operation("POST /orders")(styled(service, order))
+    return service
 
 
 def test_values_stay_exact_and_a_failed_apply_is_no_lost_commit(start_bed: StartBed, adapter: Adapter) -> None:
-    mesh = shop(adapter)
-    bed = start_bed(mesh)
+    service = shop(adapter)
+    bed = start_bed(service)
     with psycopg.connect(bed.url) as db:
         db.execute(DYING)
-    assert "does not answer" in post(mesh, "/orders", {"name": "apply"}, bed).text
-    assert "may have been done" in post(mesh, "/orders", {"name": "commit"}, bed).text
-    keyed = post(mesh, "/orders", {"name": "commit"}, bed, headers={"idempotency-key": "lost"})
+    assert "does not answer" in post(service, "/orders", {"name": "apply"}, bed).text
+    assert "may have been done" in post(service, "/orders", {"name": "commit"}, bed).text
+    keyed = post(service, "/orders", {"name": "commit"}, bed, headers={"idempotency-key": "lost"})
     assert (keyed.status, keyed.json["type"]) == (503, "urn:mesh:problem:outcome-unknown")
     for replayed in (None, "true"):
-        answer = post(mesh, "/orders", {"name": "fine"}, bed, headers={"idempotency-key": "a"})
+        answer = post(service, "/orders", {"name": "fine"}, bed, headers={"idempotency-key": "a"})
         assert (answer.json, answer.headers.get("idempotency-replayed")) == ({"text": TEXT}, replayed)
 
     with psycopg.connect(bed.url) as db:
         db.execute(RESTARTING)
     for problem in ("outcome-unknown", "unavailable"):
-        answer = post(mesh, "/orders", {"name": "commit"}, bed, headers={"idempotency-key": "restart"})
+        answer = post(service, "/orders", {"name": "commit"}, bed, headers={"idempotency-key": "restart"})
         assert (answer.status, answer.json["type"]) == (503, f"urn:mesh:problem:{problem}")
 
 
@@ -72,13 +72,13 @@ def test_the_library_binds_its_values_and_prepares_nothing(start_reused_bed: Sta
         prepared = await invoke(tx.db.execute, "select from pg_prepared_statements", prepare=False)
         assert prepared.rowcount == 0
 
-    mesh, seen = Service("shop", adapter()), list[Any]()
-    mesh.subscriber()(styled(mesh, stock))
-    bed = start_reused_bed(mesh)
+    service, seen = Service("shop", adapter()), list[Any]()
+    service.subscriber()(styled(service, stock))
+    bed = start_reused_bed(service)
     pool: Any = AsyncConnectionPool if adapter.is_async else ConnectionPool
     options = {"cursor_factory": getattr(psycopg, "Async" * adapter.is_async + kind), "prepare_threshold": 0}
-    mesh.database = adapter(pool(bed.url, min_size=1, open=False, kwargs=options))
-    assert post(mesh, "/mesh/subscribers/stock", delivery(bed, "stock", "pen"), bed).status == 200
+    service.database = adapter(pool(bed.url, min_size=1, open=False, kwargs=options))
+    assert post(service, "/mesh/subscribers/stock", delivery(bed, "stock", "pen"), bed).status == 200
     assert seen[0][0].startswith("select mesh.claim_all($1)")
 
 
@@ -98,23 +98,23 @@ def test_a_handler_can_copy_and_read_through_a_cursor_on_the_server(start_reused
             await cursor.execute(reading)
             tx.publish(Stocked(name=(await cursor.fetchone())[0]))
 
-    mesh = Service("shop", adapter())
-    mesh.subscriber("stock")(awaiting if adapter.is_async else blocking)
-    bed = start_reused_bed(mesh)
+    service = Service("shop", adapter())
+    service.subscriber("stock")(awaiting if adapter.is_async else blocking)
+    bed = start_reused_bed(service)
     events = [delivery(bed, "stock", it) for it in "abc"]
-    assert "COPY" in post(mesh, "/mesh/subscribers/stock", events, bed).json["runs_alone"]
+    assert "COPY" in post(service, "/mesh/subscribers/stock", events, bed).json["runs_alone"]
     for event in events:
-        post(mesh, "/mesh/subscribers/stock", event, bed)
+        post(service, "/mesh/subscribers/stock", event, bed)
     assert committed(bed) == (3, 3, 3)
     assert bed.sql("select partition_key from mesh.outbox order by 1") == [("a",), ("b",), ("c",)]
 
 
 def test_a_transaction_has_begun_while_its_claim_waits_for_a_lock(start_reused_bed: StartBed, adapter: Adapter) -> None:
-    mesh = shop(adapter)
-    bed = start_reused_bed(mesh)
-    database: Any = mesh.database
+    service = shop(adapter)
+    bed = start_reused_bed(service)
+    database: Any = service.database
     with ThreadPoolExecutor(1) as threads, psycopg.connect(bed.url) as holder:
         holder.execute("lock mesh.idempotency")
-        answer = threads.submit(post, mesh, "/orders", {"name": "pen"}, bed, headers={"idempotency-key": "waiting"})
+        answer = threads.submit(post, service, "/orders", {"name": "pen"}, bed, headers={"idempotency-key": "waiting"})
         until(lambda: any(it.has_begun for it in list(database._sentinel._watches)))
     assert answer.result().status == 200

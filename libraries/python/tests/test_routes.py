@@ -41,10 +41,10 @@ def older(new: WeighedV2) -> Weighed:
 
 @pytest.fixture
 def shop(start_bed: StartBed) -> tuple[Bed, FastAPI]:
-    mesh = Service("shop", Psycopg())
-    packing = mesh.publisher("pack", WeighedV2, Packed, recorded=True, personal=["card_token"], secret=["pin"])
-    audit = mesh.publisher("audit", Stocked)
-    bed, app = start_bed(mesh), FastAPI()
+    service = Service("shop", Psycopg())
+    packing = service.publisher("pack", WeighedV2, Packed, recorded=True, personal=["card_token"], secret=["pin"])
+    audit = service.publisher("audit", Stocked)
+    bed, app = start_bed(service), FastAPI()
     app.add_middleware(RecordRequests)
 
     def transaction() -> Iterator[psycopg.Connection[Any]]:
@@ -102,9 +102,9 @@ def test_a_request_is_recorded_under_its_first_event_without_its_credentials(sho
 
 
 def test_a_webhook_that_is_a_form_continues_its_flow_from_a_route_of_the_application(start_bed: StartBed) -> None:
-    mesh = Service("shop", Psycopg())
-    webhook = mesh.publisher("webhook", Stocked)
-    bed, app, flow = start_bed(mesh), FastAPI(), str(uuid4())
+    service = Service("shop", Psycopg())
+    webhook = service.publisher("webhook", Stocked)
+    bed, app, flow = start_bed(service), FastAPI(), str(uuid4())
 
     @app.put("/items/pen/{token}")
     async def note_delivery(request: Request) -> None:

@@ -122,7 +122,7 @@ def test_a_loop_and_an_event_without_a_step_fail_the_test() -> None:
 
 
 def test_a_stored_state_is_read_as_its_type(start_bed: StartBed) -> None:
-    bed = start_bed(mesh := Service("shop", Psycopg()))
+    bed = start_bed(service := Service("shop", Psycopg()))
     insert = "insert into mesh.saga_state (saga, key, version, state) values ('restock', 'first', 1, %s)"
     bed.sql(insert, ['{"is_noted": true}'])
-    assert (mesh.read_saga(Restock, "first"), mesh.read_saga(Restock, "second")) == (Restock(is_noted=True), None)
+    assert (service.read_saga(Restock, "first"), service.read_saga(Restock, "second")) == (Restock(is_noted=True), None)

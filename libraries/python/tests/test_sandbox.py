@@ -44,7 +44,7 @@ def test_no_work_commits_on_another_database(
 ) -> None:
     async def publish_and_commit_anyway() -> None:
         with suppress(Exception):
-            async with shop.mesh.database.transaction() as db:
+            async with shop.service.database.transaction() as db:
                 await execute(db, "insert into item (name) values ('imported')")
                 try:
                     async with shop.importer.within(db)._inner as tx:
@@ -53,8 +53,8 @@ def test_no_work_commits_on_another_database(
                     errors.append(str(error))
 
     def work() -> list[Any]:
-        shop.bed._wait(run(publish_and_commit_anyway(), is_async=shop.mesh.database.is_async))
-        health = post(shop.mesh, "/mesh/health/program", {}, shop.bed)
+        shop.bed._wait(run(publish_and_commit_anyway(), is_async=shop.service.database.is_async))
+        health = post(shop.service, "/mesh/health/program", {}, shop.bed)
         return [health, shop.deliver("pen"), *shop.together(shop.request("ink", route="alone"))]
 
     shop, errors = Shop(adapter(), start_reused_bed), list[str]()
@@ -74,10 +74,10 @@ def test_describe_connects(
     mesh_database: Callable[[str], str], monkeypatch: pytest.MonkeyPatch, tmp_path: Path, adapter: Adapter
 ) -> None:
     def describe(url: str) -> None:
-        mesh = Service("shop", adapter())
-        undo = mesh.database.redirect(url)
+        service = Service("shop", adapter())
+        undo = service.database.redirect(url)
         try:
-            mesh.main()
+            service.main()
         finally:
             undo()
 
@@ -100,16 +100,16 @@ def test_migrate_changes_no_other_database(
     start_reused_bed: StartBed, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     (tmp_path / "schema.sql").write_text("insert into item (name) values ('seeded')")
-    mesh = Service("shop", Psycopg(), schema=tmp_path / "schema.sql")
-    bed = start_reused_bed(mesh)
+    service = Service("shop", Psycopg(), schema=tmp_path / "schema.sql")
+    bed = start_reused_bed(service)
     monkeypatch.setenv("MESH_MIGRATION_DATABASE_URL", bed.url)
     monkeypatch.setattr(sys, "argv", ["shop", "migrate"])
     monkeypatch.setenv(VARIABLE, "sandbox_1")
     with pytest.raises(SystemExit) as ended:
-        mesh.main()
+        service.main()
     assert (ended.value.code, committed(bed)) == (refusal(bed.url), (0, 0, 0))
     monkeypatch.setenv(VARIABLE, name_of(bed.url))
-    mesh.main()
+    service.main()
     assert committed(bed) == (0, 1, 0)
 
 
@@ -129,9 +129,9 @@ def test_a_replayed_request_is_refused_before_its_route_runs(
         of_asgi = asyncio.run(send(RecordRequests(route), "POST /", {}, rerun))
         return {(of_asgi.status, of_asgi.text), *((it.status_code, it.content.decode()) for it in of_django)}
 
-    mesh = Service("shop", Django())
-    mesh.publisher("till", Stocked, recorded=True)
-    bed = start_reused_bed(mesh)
+    service = Service("shop", Django())
+    service.publisher("till", Stocked, recorded=True)
+    bed = start_reused_bed(service)
     rerun = {"mesh-rerun": json.dumps({"publisher": "till", "rerun": str(uuid4()), "context": {}, "caller": None})}
     monkeypatch.setenv("MESH_SANDBOX", "replay")
     monkeypatch.setenv(VARIABLE, "sandbox_1")

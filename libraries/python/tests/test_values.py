@@ -55,9 +55,9 @@ def meshctl(project: Path, line: str) -> subprocess.CompletedProcess[str]:
     return subprocess.run(command, cwd=project, capture_output=True, text=True, check=False)
 
 
-def sync(project: Path, mesh: Service[Any]) -> subprocess.CompletedProcess[str]:
+def sync(project: Path, service: Service[Any]) -> subprocess.CompletedProcess[str]:
     (project / "mesh.toml").write_text(MANIFEST)
-    (project / "description.json").write_text(json.dumps(mesh.describe()))
+    (project / "description.json").write_text(json.dumps(service.describe()))
     return meshctl(project, "sync")
 
 
@@ -70,11 +70,11 @@ def saga_of(annotation: Any) -> type[Saga]:
 
 
 def test_ordinary_types_read_back_equal_keep_their_marks_and_have_contracts_for_the_same_values(tmp_path: Path) -> None:
-    generator, mesh = Generator(SEED), Service("shop", Psycopg())
+    generator, service = Generator(SEED), Service("shop", Psycopg())
     pairs = [[generator.around(it, 2) for it in (leaf, generator.random.choice(ORDINARY))] for leaf in ORDINARY]
     cases = [generator.model(pair, Keyed, service="shop") for pair in pairs]
-    mesh.publisher("all", *(it.annotation for it in cases))
-    synced = sync(tmp_path, mesh)
+    service.publisher("all", *(it.annotation for it in cases))
+    synced = sync(tmp_path, service)
     assert (synced.returncode, synced.stderr) == (0, "")
     listed = json.loads((tmp_path / "contracts/personal.json").read_text())["fields"]
     assert sorted(listed) == sorted(name for it in cases for name in it.marked)

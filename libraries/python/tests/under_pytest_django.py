@@ -23,10 +23,10 @@ class Ordered(Event, service="shop", key="name"):
     name: str
 
 
-mesh = Service("shop", Django())
+service = Service("shop", Django())
 
 
-@mesh.subscriber()
+@service.subscriber()
 def note(tx: Tx, event: Ordered) -> None:
     Item.objects.create(name=event.name)
 
@@ -47,18 +47,18 @@ def share_their_rows(bed: Bed) -> None:
 
 
 def test_a_bed_needs_no_mark(start_bed: StartBed) -> None:
-    share_their_rows(start_bed(mesh))
+    share_their_rows(start_bed(service))
 
 
 @pytest.mark.django_db
 def test_a_bed_takes_the_place_of_djangos_test_database(start_bed: StartBed) -> None:
     Item.objects.create(name="ink")
-    share_their_rows(start_bed(mesh))
+    share_their_rows(start_bed(service))
 
 
 def test_the_order_of_the_fixtures_does_not_matter(start_bed: StartBed, db: Any) -> None:
     assert Item.objects.count() == 0
-    share_their_rows(start_bed(mesh))
+    share_their_rows(start_bed(service))
 
 
 def test_the_database_is_blocked_again_without_a_bed() -> None:

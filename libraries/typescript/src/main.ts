@@ -34,7 +34,10 @@ export interface Address {
   port: number;
 }
 
-/** Whether Node was started with this module, rather than a test importing it: `if (isMain(import.meta)) await mesh.main()`. */
+/**
+ * Whether Node was started with this module, rather than a test importing it:
+ * `if (sagamesh.isMain(import.meta)) await service.main()`.
+ */
 export function isMain({ url }: { url: string }): boolean {
   try {
     // As Node resolves it, so that the extension may be missing.

@@ -19,7 +19,8 @@ import Cursor from "pg-cursor";
 import { z } from "zod";
 
 import { poolOptions, postgres } from "../src/adapters/pg.ts";
-import { event, Reject, Reply, service, type Database, type Delivery } from "../src/index.ts";
+import * as sagamesh from "../src/index.ts";
+import { event, Reject, Reply, type Database, type Delivery } from "../src/index.ts";
 import { withTicket } from "../src/testing/ticket.ts";
 import { posted, postgresError, send, stopClock } from "./harness.ts";
 import { link } from "./link.ts";
@@ -38,11 +39,11 @@ await direct.query("create table note (name text)");
 async function bench(name: string, connect: (options: pg.PoolConfig) => Orm<unknown> | Promise<Orm<unknown>>) {
   const way = await link(server.url);
   const orm = await connect({ connectionString: way.url, max: 4, idleTimeoutMillis: 0 });
-  const mesh = service("shop", { db: orm.database, log: () => undefined });
+  const service = sagamesh.service("shop", { db: orm.database, log: () => undefined });
   const handlers = new Map<string, Handler>();
   const handle = (tx: Parameters<Handler>[0], { id }: { id: string }) => handlers.get(id)?.(tx);
-  mesh.subscriber("work", Asked, { publishes: [Done], timeout: "1h" }, handle);
-  mesh.subscriber("hurry", Asked, { publishes: [Done], timeout: "2s" }, handle);
+  service.subscriber("work", Asked, { publishes: [Done], timeout: "1h" }, handle);
+  service.subscriber("hurry", Asked, { publishes: [Done], timeout: "2s" }, handle);
   const deliverTo = (subscriber: string, ...batch: Handler[]) => {
     const events = batch.map((handler) => {
       const id = randomUUID();
@@ -50,13 +51,13 @@ async function bench(name: string, connect: (options: pg.PoolConfig) => Orm<unkn
       const event = posted("desk.asked.v1", { id }, { id, subject: id, correlationid: id });
       return withTicket({ service: "shop", name: subscriber, publishes: [Done] }, event as never);
     });
-    return send(mesh, `POST /mesh/subscribers/${subscriber}`, events);
+    return send(service, `POST /mesh/subscribers/${subscriber}`, events);
   };
   const taken = async (text: string) =>
     (await direct.query(text, [`${name}/%`])).rows.map((row) => row.name.split("/")[1]).sort();
   return {
     ...orm,
-    ...{ name, mesh, way, deliverTo },
+    ...{ name, service, way, deliverTo },
     deliver: (...batch: Handler[]) => deliverTo("work", ...batch),
     write: (db: unknown, note: string) => orm.statement(db, `insert into note values ('${name}/${note}')`),
     /** The rows and the events since the last call. */
@@ -121,14 +122,14 @@ await each("whatever a handler has kept is refused after its end, also within it
 startClock();
 
 await each("an outcome's db ends with it, and a publisher's stays the application's", async (bench) => {
-  const { name, mesh, write, own, committed } = bench;
+  const { name, service, write, own, committed } = bench;
   let kept: unknown;
   const outcome = async ({ db }: { db: unknown }) => ((kept = db), "found");
-  mesh.operation("POST /wait", z.undefined(), { outcome }, () => Reply.accepted().awaiting("k"));
-  assert.equal((await send(mesh, "POST /wait", undefined, { prefer: "wait=60" })).body, "found");
+  service.operation("POST /wait", z.undefined(), { outcome }, () => Reply.accepted().awaiting("k"));
+  assert.equal((await send(service, "POST /wait", undefined, { prefer: "wait=60" })).body, "found");
   await assertRefused(() => write(kept, "late"));
   await own(async (db) => {
-    kept = await mesh.publisher("import", [Done]).within(db, (tx) => (tx.publish(Done, { id: `${name}/a` }), tx.db));
+    kept = await service.publisher("import", [Done]).within(db, (tx) => (tx.publish(Done, { id: `${name}/a` }), tx.db));
     await write(kept, "after");
   });
   assert.deepEqual(await committed(), { rows: ["after"], events: ["a"] });
@@ -173,7 +174,7 @@ await test("a handler reads through a cursor and writes with COPY, and runs alon
 });
 
 await each("events follow their savepoint, in a handler and in a publisher", async (bench) => {
-  const { name, mesh, write, statement, savepoint, own, deliver, committed } = bench;
+  const { name, service, write, statement, savepoint, own, deliver, committed } = bench;
   const handler = async (tx: Pick<Parameters<Handler>[0], "db" | "publish">) => {
     const both = async (db: unknown, note: string) => {
       await write(db, note);
@@ -195,13 +196,13 @@ await each("events follow their savepoint, in a handler and in a publisher", asy
   const kept = ["before", "released", "written"];
   assert.equal((await deliver(handler)).status, 200);
   assert.deepEqual(await committed(), { rows: kept, events: kept });
-  await own((db) => mesh.publisher("saving", [Done]).within(db, handler));
+  await own((db) => service.publisher("saving", [Done]).within(db, handler));
   assert.deepEqual(await committed(), { rows: kept, events: kept });
 });
 
 await each("a handler reads a saga in its own transaction, and not after its end", async (bench) => {
-  const { name, mesh, statement, deliver } = bench;
-  const saga = mesh.saga("order", z.object({ count: z.int().default(0) }));
+  const { name, service, statement, deliver } = bench;
+  const saga = service.saga("order", z.object({ count: z.int().default(0) }));
   let [inside, proceed]: [unknown, (_: unknown) => void] = [undefined, Boolean];
   let later: unknown = "unread";
   await deliver(async ({ db }) => {
@@ -242,7 +243,7 @@ await test("the adapter, errors and replies of another copy of the library work 
   const adapter: typeof import("../src/adapters/pg.ts") = await import(join(folder, "src/adapters/pg.ts"));
   assert.notEqual(copy.Reject, Reject);
   const connect = (source: pg.PoolConfig) => ({ ...ORMS.pg(source), database: adapter.postgres(new pg.Pool(source)) });
-  const { mesh, database, way, deliver, statement, savepoint, committed } = await bench("copy", connect);
+  const { service, database, way, deliver, statement, savepoint, committed } = await bench("copy", connect);
   t.after(() => database.close().then(way.close));
 
   class NoAddress extends copy.Reject {}
@@ -254,11 +255,11 @@ await test("the adapter, errors and replies of another copy of the library work 
         throw new Error("undone");
       }),
     );
-  mesh.operation("POST /accept", z.undefined(), {}, () => copy.Reply.accepted());
-  mesh.operation("POST /refuse", z.undefined(), {}, () => Promise.reject(copy.Problem.conflict("sold out")));
+  service.operation("POST /accept", z.undefined(), {}, () => copy.Reply.accepted());
+  service.operation("POST /refuse", z.undefined(), {}, () => Promise.reject(copy.Problem.conflict("sold out")));
   const answers = [
-    await send(mesh, "POST /accept", undefined),
-    await send(mesh, "POST /refuse", undefined),
+    await send(service, "POST /accept", undefined),
+    await send(service, "POST /refuse", undefined),
     await deliver(() => Promise.reject(new NoAddress())),
     await deliver(() => Promise.reject(new copy.RetryAfter("1s"))),
     await deliver(({ db }) => statement(db, "select pg_terminate_backend(pg_backend_pid())")),
@@ -272,8 +273,8 @@ await test("the adapter, errors and replies of another copy of the library work 
 });
 
 await each("a webhook that is a form continues its flow from the application's own route", async (bench) => {
-  const { name, mesh, own, committed } = bench;
-  const publisher = mesh.publisher("webhook", [Done]);
+  const { name, service, own, committed } = bench;
+  const publisher = service.publisher("webhook", [Done]);
   const app = express().post("/webhook", express.urlencoded(), async ({ body }, response) => {
     await own((db) =>
       publisher.within(db, (tx) => {
@@ -314,7 +315,7 @@ await each("a handler that outlives its timeout gives back its connection and it
 });
 
 await each("the wait for a connection is not the handler's time, and the sidecar learns of the pool", async (bench) => {
-  const { name, mesh, statement, deliver, deliverTo } = bench;
+  const { name, service, statement, deliver, deliverTo } = bench;
   const release = await hold(`${name} pool`);
   const holding: Promise<unknown>[] = [];
   for (let count = 0; count < 4; count++) {
@@ -326,7 +327,7 @@ await each("the wait for a connection is not the handler's time, and the sidecar
       holding.push(deliver(block));
     });
   }
-  assert.equal((await send(mesh, "POST /mesh/health/program", {})).headers["mesh-pool"], "4/4");
+  assert.equal((await send(service, "POST /mesh/health/program", {})).headers["mesh-pool"], "4/4");
   const waiting = deliverTo("hurry", () => undefined);
   await sleep(2500);
   await release();
@@ -362,14 +363,14 @@ await each("silent connections are replaced, and their locks released", async (b
 
 for (const loss of ["silence", "reset"] as const) {
   await each(`the first work after a ${loss} of the idle connections succeeds, and runs once`, async (bench) => {
-    const { mesh, way, write, deliver, committed } = bench;
-    const isHealthy = async () => (await send(mesh, "POST /mesh/health/program", {})).status === 204;
+    const { service, way, write, deliver, committed } = bench;
+    const isHealthy = async () => (await send(service, "POST /mesh/health/program", {})).status === 204;
     let runs = 0;
     const work = ({ db }: { db: unknown }) => (runs++, write(db, loss).then(() => undefined));
-    mesh.operation(`POST /${loss}`, z.undefined(), {}, work);
+    service.operation(`POST /${loss}`, z.undefined(), {}, work);
     await Promise.all([isHealthy(), ...[1, 2, 3, 4].map(() => deliver(() => undefined))]);
     way[loss]();
-    const answers = await Promise.all([deliver(work), send(mesh, `POST /${loss}`, undefined)]);
+    const answers = await Promise.all([deliver(work), send(service, `POST /${loss}`, undefined)]);
     assert.deepEqual([...answers.map(({ status }) => status), runs], [200, 204, 2]);
     assert.deepEqual((await committed()).rows, [loss, loss]);
     assert.ok(await isHealthy());
@@ -380,10 +381,10 @@ await test("a begin that waits in a pooler's queue keeps its connection", { time
   const way = await link(server.url);
   const pool = new pg.Pool({ connectionString: way.url, idleTimeoutMillis: 0 });
   t.after(() => pool.end().finally(way.close));
-  const mesh = service("shop", { db: postgres(pool) });
-  mesh.operation("POST /queued", z.undefined(), {}, () => undefined);
-  const post = () => send(mesh, "POST /queued", undefined);
-  const check = () => send(mesh, "POST /mesh/health/program", {});
+  const service = sagamesh.service("shop", { db: postgres(pool) });
+  service.operation("POST /queued", z.undefined(), {}, () => undefined);
+  const post = () => send(service, "POST /queued", undefined);
+  const check = () => send(service, "POST /mesh/health/program", {});
   await Promise.all([check(), post(), post(), post()]);
   let changes = 0;
   for (const name of ["connect", "remove"] as const) pool.on(name, () => changes++);
@@ -415,13 +416,13 @@ await test("a connection that was reset fails no health check on an adapter of t
 });
 
 await each("a slow statement and a lock wait are no silence, and a busy pool is healthy", async (bench) => {
-  const { name, mesh, statement, own, deliver } = bench;
+  const { name, service, statement, own, deliver } = bench;
   const release = await hold(`${name} slow`);
   const wait = async (db: unknown) => statement(db, lock(`${name} slow`));
   const [application, ...waiting] = [own(wait), deliver(({ db }) => wait(db)), deliver(({ db }) => wait(db))];
   const slow = await deliver(async ({ db }) => {
     await statement(db, "select 1 from pg_sleep(7)");
-    assert.equal((await send(mesh, "POST /mesh/health/program", {})).status, 204);
+    assert.equal((await send(service, "POST /mesh/health/program", {})).status, 204);
   });
   await release();
   await application;
@@ -430,7 +431,7 @@ await each("a slow statement and a lock wait are no silence, and a busy pool is 
 
 /** The health of a service, as its status and its reason. */
 async function health(name: string, db: Database<pg.ClientBase> | undefined) {
-  const { status, body = "" } = await send(service(name, { db }), "POST /mesh/health/program", {});
+  const { status, body = "" } = await send(sagamesh.service(name, { db }), "POST /mesh/health/program", {});
   await db?.close();
   return `${status} ${body}`;
 }
@@ -446,15 +447,15 @@ await test("values stay exact, and a failed apply is told from a lost commit", a
   const text = `'); commit; -- \\' $1 $$ %s "é😀`;
   for (const options of [{}, { pipeline: true }]) {
     const db = postgres(new pg.Pool({ connectionString: server.url, ...options }));
-    const mesh = service("shop", { db, log: () => undefined });
-    mesh.operation("POST /notes", id, { publishes: [Done] }, (tx, body) => {
+    const service = sagamesh.service("shop", { db, log: () => undefined });
+    service.operation("POST /notes", id, { publishes: [Done] }, (tx, body) => {
       tx.publish(Done, body);
       return { text };
     });
-    assert.match((await send(mesh, "POST /notes", { id: "apply" })).body.detail, /does not answer/);
-    assert.match((await send(mesh, "POST /notes", { id: "commit" })).body.detail, /may have been done/);
+    assert.match((await send(service, "POST /notes", { id: "apply" })).body.detail, /does not answer/);
+    assert.match((await send(service, "POST /notes", { id: "commit" })).body.detail, /may have been done/);
     // The second round gets the reply that the first has stored.
-    assert.deepEqual((await send(mesh, "POST /notes", { id: "fine" }, { "idempotency-key": "a" })).body, { text });
+    assert.deepEqual((await send(service, "POST /notes", { id: "fine" }, { "idempotency-key": "a" })).body, { text });
     await db.close();
   }
   await direct.query("drop function die cascade");

@@ -15,7 +15,8 @@ import { hookFinders } from "../src/connection/hooks.ts";
 import { describe } from "../src/describe.ts";
 import type { Emitter } from "../src/effects.ts";
 import { Outage } from "../src/failure.ts";
-import { event, Problem, service, type Database, type RequestTx, type Tx } from "../src/index.ts";
+import * as sagamesh from "../src/index.ts";
+import { event, Problem, type Database, type RequestTx, type Tx } from "../src/index.ts";
 import { withTicket } from "../src/testing/ticket.ts";
 import { posted, send, stopClock } from "./harness.ts";
 import { ORMS, type Orm } from "./orms.ts";
@@ -56,7 +57,7 @@ function bench({ database, statement }: Orm<unknown>, changes: Partial<Database<
     return database.query(db, text, values);
   };
   const log = (message: string, error: unknown) => logged.push(`${message} ${error}`);
-  const mesh = service("shop", { db: { ...database, query, ...changes }, log });
+  const service = sagamesh.service("shop", { db: { ...database, query, ...changes }, log });
   const handle = async (tx: Tx<unknown, typeof Done>, { id }: { id: string }) => {
     await statement(tx.db, `insert into note values ('${id}')`);
     tx.publish(Done, { id });
@@ -64,20 +65,20 @@ function bench({ database, statement }: Orm<unknown>, changes: Partial<Database<
     return { id, user: user.getStore(), tenant: tx.context.tenant };
   };
   const options = { publishes: [Done], context: () => ({ tenant: user.getStore() }) };
-  mesh.operation("POST /shared", id, { ...options, batch: 256 }, handle);
-  mesh.operation("POST /alone", id, options, handle);
-  mesh.subscriber("work", Asked, { publishes: [Done] }, handle);
-  const saga = mesh.saga("count", z.object({ runs: z.int().default(0) }));
+  service.operation("POST /shared", id, { ...options, batch: 256 }, handle);
+  service.operation("POST /alone", id, options, handle);
+  service.subscriber("work", Asked, { publishes: [Done] }, handle);
+  const saga = service.saga("count", z.object({ runs: z.int().default(0) }));
   saga.onWithTx(Asked, { name: "step", publishes: [Done] }, (state, tx, body) => (state.runs++, handle(tx, body)));
   const post = (id: string, key?: string, path = "shared") =>
-    user.run(id, () => send(mesh, `POST /${path}`, { id }, key ? { "idempotency-key": key } : {}));
+    user.run(id, () => send(service, `POST /${path}`, { id }, key ? { "idempotency-key": key } : {}));
   const deliver = (name: string, ids: string[], batch?: number) => {
-    const part = (mesh.registry.subscribers.get(name) ?? mesh.registry.steps.get(name)) as Emitter;
+    const part = (service.registry.subscribers.get(name) ?? service.registry.steps.get(name)) as Emitter;
     const events = ids.map((id) => {
       const event = withTicket(part, posted("desk.asked.v1", { id }, { id, subject: id, correlationid: id }) as never);
       return { ...event, delivery: JSON.stringify({ ...JSON.parse(event.delivery ?? ""), batch }) };
     });
-    return send(mesh, `POST /mesh/subscribers/${name}`, events);
+    return send(service, `POST /mesh/subscribers/${name}`, events);
   };
   /** Starts the requests while another one runs, once the handler has been measured. */
   const together = async <Result>(start: () => Promise<Result>[]) => {
@@ -85,7 +86,7 @@ function bench({ database, statement }: Orm<unknown>, changes: Partial<Database<
     const [first, ...others] = [post(randomUUID()), ...start()];
     return (await Promise.all([first, Promise.all(others as Promise<Result>[])]))[1];
   };
-  return { mesh, saga, calls, logged, special, post, deliver, together };
+  return { service, saga, calls, logged, special, post, deliver, together };
 }
 
 for (const [name, orm] of Object.entries(orms)) {
@@ -185,12 +186,12 @@ await test("a key that is repeated in a batch or after it has one effect", async
 });
 
 await test("a failing request fails no other, and an invalid one fails no batch", async () => {
-  const [{ mesh, special, post, together }, all, valid] = [bench(orms.pg), ids(3), ids(2)];
+  const [{ service, special, post, together }, all, valid] = [bench(orms.pg), ids(3), ids(2)];
   special.set(all[1] as string, () => Promise.reject(Problem.conflict("no")));
   const statuses = async (start: () => ReturnType<typeof post>[]) => (await together(start)).map((it) => it.status);
   assert.deepEqual(await statuses(() => all.map((id) => post(id))), [200, 409, 200]);
   assert.deepEqual(await transactions(all), [0, 1]);
-  const invalid = () => send(mesh, "POST /shared", { id: 7 });
+  const invalid = () => send(service, "POST /shared", { id: 7 });
   assert.deepEqual(await statuses(() => [invalid(), ...valid.map((id) => post(id))]), [422, 200, 200]);
   assert.deepEqual(await transactions(valid), [0, 0]);
 });
@@ -228,7 +229,7 @@ await test("members that a slow batch has left run later", async () => {
 });
 
 await test("steps come in lists, with a transaction or pure", async () => {
-  const [{ mesh, saga, calls, deliver }, all] = [bench(orms.pg), ids(3)];
+  const [{ service, saga, calls, deliver }, all] = [bench(orms.pg), ids(3)];
   assert.deepEqual((await deliver("step", all.slice(0, 1))).body, { handler_ms: [0] });
   assert.equal((await deliver("step", all)).status, 200);
   assert.deepEqual(calls.slice(4), ["claim_all", "begin_batch", "apply_batch"]);
@@ -242,35 +243,37 @@ await test("steps come in lists, with a transaction or pure", async () => {
   });
   const step = (runs: unknown) => ({ event: posted("shop.done.v1", { id: "k" }), state: { runs }, version: 1 });
   const answer = (runs: number) => ({ state: { runs }, version: 1, ended: false, effects: [] });
-  assert.deepEqual((await send(mesh, "POST /mesh/steps/pure", [step(1), step(5)])).body, [answer(2), answer(6)]);
-  assert.deepEqual((await send(mesh, "POST /mesh/steps/pure", [step(1), step("x")])).body, { handler_ms: [] });
-  assert.equal((await send(mesh, "POST /mesh/steps/pure", step("x"))).status, 422);
+  assert.deepEqual((await send(service, "POST /mesh/steps/pure", [step(1), step(5)])).body, [answer(2), answer(6)]);
+  assert.deepEqual((await send(service, "POST /mesh/steps/pure", [step(1), step("x")])).body, { handler_ms: [] });
+  assert.equal((await send(service, "POST /mesh/steps/pure", step("x"))).status, 422);
 });
 
 await test("subscribers and steps take the service's batch unless they have their own, and requests do not", async () => {
-  const [{ mesh, saga, post }, all] = [bench(orms.pg), ids(12)];
+  const [{ service, saga, post }, all] = [bench(orms.pg), ids(12)];
   await Promise.all(all.map((id) => post(id, undefined, "alone")));
   assert.deepEqual(await transactions(all), [...all.keys()]);
-  mesh.subscriber("alone", Asked, { batch: 1 }, () => undefined);
-  mesh.call("call", Asked, {}, () => undefined);
+  service.subscriber("alone", Asked, { batch: 1 }, () => undefined);
+  service.call("call", Asked, {}, () => undefined);
   saga.on(Done, { batch: 1 }, () => undefined);
   type Parts = { batch?: number }[];
-  const { subscribers, sagas } = describe(mesh.registry) as { subscribers: Parts; sagas: [{ steps: Parts }] };
+  const { subscribers, sagas } = describe(service.registry) as { subscribers: Parts; sagas: [{ steps: Parts }] };
   const batches = [...subscribers, ...sagas[0].steps].map(({ batch }) => batch);
   assert.deepEqual(batches, [256, 1, undefined, 256, undefined]);
-  for (const batch of [0, 1.5, 257]) assert.throws(() => service("shop", { batch }), /an integer from 1 to 256/);
+  for (const batch of [0, 1.5, 257])
+    assert.throws(() => sagamesh.service("shop", { batch }), /an integer from 1 to 256/);
   assert.throws(() => saga.on(Done, { name: "big", batch: 257 }, () => undefined), /the step big: `batch`/);
 });
 
 await test("the sidecar gets a hint after a request, a batch and a publisher's transaction", async (t) => {
-  const [{ mesh, post, together }, socket] = [bench(orms.pg), createSocket("udp4")];
+  const [{ service, post, together }, socket] = [bench(orms.pg), createSocket("udp4")];
   t.after(() => socket.close());
   await once(socket.bind(0, "127.0.0.1"), "listening");
   let hints = 0;
   socket.on("message", () => hints++);
-  for (const hint_port of [socket.address().port, 0, "1"]) await send(mesh, "POST /mesh/health/program", { hint_port });
+  for (const hint_port of [socket.address().port, 0, "1"])
+    await send(service, "POST /mesh/health/program", { hint_port });
   await together(() => ids(3).map((id) => post(id)));
-  await orms.pg.own((db) => mesh.publisher("import", [Done]).within(db, (tx) => tx.publish(Done, { id: "k" })));
+  await orms.pg.own((db) => service.publisher("import", [Done]).within(db, (tx) => tx.publish(Done, { id: "k" })));
   while (hints < 4) await once(socket, "message");
 });
 

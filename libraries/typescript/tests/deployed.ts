@@ -12,7 +12,8 @@ import express from "express";
 import fastify from "fastify";
 import { z } from "zod";
 
-import { event, service } from "../src/index.ts";
+import * as sagamesh from "../src/index.ts";
+import { event } from "../src/index.ts";
 import { middleware } from "../src/mounts/express.ts";
 import { plugin } from "../src/mounts/fastify.ts";
 
@@ -30,8 +31,8 @@ async function outlastServer(): Promise<string> {
 
 const Asked = event("asked", z.object({ id: z.string() }), { key: "id" });
 const Traced = event("traced", Asked.schema, { key: "id" });
-const mesh = service("shop");
-mesh.call("mail", Asked, { publishes: [Traced] }, async (call) => {
+const service = sagamesh.service("shop");
+service.call("mail", Asked, { publishes: [Traced] }, async (call) => {
   await outlastServer();
   call.publish(Traced, { id: trace.getActiveSpan()?.spanContext().traceId ?? "none" });
 });
@@ -45,14 +46,14 @@ if (process.env.OWN_SHUTDOWN) {
 // An application's timer must not keep it running.
 setInterval(() => undefined, 1000);
 
-if (process.env.FRAMEWORK === "none") await mesh.main();
-await mesh.main(async ({ host, port }) => {
+if (process.env.FRAMEWORK === "none") await service.main();
+await service.main(async ({ host, port }) => {
   if (process.env.FRAMEWORK === "fastify") {
-    const app = fastify().register(plugin(mesh)).get("/own", outlastServer);
+    const app = fastify().register(plugin(service)).get("/own", outlastServer);
     server = app.server;
     await app.listen({ host, port });
   } else {
-    const app = express().use(middleware(mesh));
+    const app = express().use(middleware(service));
     server = app.get("/own", async (_, response) => response.send(await outlastServer())).listen(port, host);
     await once(server, "listening");
   }

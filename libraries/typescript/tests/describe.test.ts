@@ -4,7 +4,8 @@ import { test } from "node:test";
 import { z } from "zod";
 
 import { describe } from "../src/describe.ts";
-import { event, join, personal, service } from "../src/index.ts";
+import * as sagamesh from "../src/index.ts";
+import { event, join, personal } from "../src/index.ts";
 import { personalFields } from "../src/schema.ts";
 import { VERSION } from "../src/version.ts";
 import { recorded } from "./harness.ts";
@@ -23,20 +24,25 @@ const Paid = event("bank.paid", id, { key: "id" });
 const nothing = () => undefined;
 
 await test("the description has every part, with full types and no empty keys", () => {
-  const { mesh } = recorded();
-  mesh.subscriber(
+  const { service } = recorded();
+  service.subscriber(
     "list",
     Both,
     { batch: 8, backoff: 1500, timeout: "120s", readModel: "orders", reset: async () => 0 },
     nothing,
   );
-  mesh.operation("POST /orders/{id}/place", Placed.schema, { publishes: [Both], onlyPublishes: true }, nothing);
-  mesh
+  service.operation("POST /orders/{id}/place", Placed.schema, { publishes: [Both], onlyPublishes: true }, nothing);
+  service
     .saga("order", z.object({ parts: join(), name: personal(z.string()).optional() }))
     .on(Paid, { key: "id" }, nothing);
-  mesh.cron("daily", "@daily", { latestOnly: true }, nothing);
-  mesh.publisher("import", [PlacedV1]);
-  mesh.flow({ name: "order", entry: Placed, ends: [Paid], steps: [{ after: Placed, expect: [Paid], within: "1m" }] });
+  service.cron("daily", "@daily", { latestOnly: true }, nothing);
+  service.publisher("import", [PlacedV1]);
+  service.flow({
+    name: "order",
+    entry: Placed,
+    ends: [Paid],
+    steps: [{ after: Placed, expect: [Paid], within: "1m" }],
+  });
 
   const string = { type: "string" };
   const object = { $schema: "https://json-schema.org/draft/2020-12/schema", type: "object" };
@@ -60,7 +66,7 @@ await test("the description has every part, with full types and no empty keys", 
     only_publishes: true,
   };
   const expected = { after: "shop.placed", expect: ["bank.paid"], within_seconds: 60, owner: "bank" };
-  assert.deepEqual(describe(mesh.registry), {
+  assert.deepEqual(describe(service.registry), {
     protocol: 1,
     library: VERSION,
     service: "shop",
@@ -125,13 +131,13 @@ await test("the mark of an object passes to the types that are derived from it",
 });
 
 await test("the description has the problems of states, results and requests", () => {
-  const { mesh } = recorded();
-  mesh.saga("order", z.object({ due: z.date().optional() }));
-  mesh.call("ask", Paid, { result: personal(z.string()) }, () => "", nothing);
-  mesh.event(event("noted", id.extend({ note: z.string().nullish() }), { key: "id" }));
-  mesh.event(event("coded", id.extend({ code: z.string().refine(() => false) }), { key: "id" }));
+  const { service } = recorded();
+  service.saga("order", z.object({ due: z.date().optional() }));
+  service.call("ask", Paid, { result: personal(z.string()) }, () => "", nothing);
+  service.event(event("noted", id.extend({ note: z.string().nullish() }), { key: "id" }));
+  service.event(event("coded", id.extend({ code: z.string().refine(() => false) }), { key: "id" }));
   type Found = { problems: { of?: string; field: string; advice?: true }[] };
-  const described = describe(mesh.registry) as Found & { events: Found[] };
+  const described = describe(service.registry) as Found & { events: Found[] };
   const problems = [described, ...described.events].flatMap((it) => it.problems);
   assert.deepEqual(
     problems.map(({ of, field, advice }) => [of, field, advice]),
@@ -145,61 +151,67 @@ await test("the description has the problems of states, results and requests", (
 });
 
 await test("a mistake in a declaration is named, with its remedy", () => {
-  type Mesh = ReturnType<typeof recorded>["mesh"];
-  const mistakes: [(mesh: Mesh) => unknown, RegExp][] = [
+  type Service = ReturnType<typeof recorded>["service"];
+  const mistakes: [(service: Service) => unknown, RegExp][] = [
     [() => event("OrderPlaced", id, { key: "id" }), /"OrderPlaced" is no event name/],
     [() => event("shop.placed.v2", id, { key: "id" }), /the version goes into `major`/],
     [() => event("placed", id, { key: "order_id" as never }), /`key` must be one of its fields: id/],
     [() => PlacedV1.from(Placed, { upcast: (old) => old }), /placed.v2 is no older version of placed.v1/],
-    [() => service("shop").subscriber("a", Paid, {}, nothing), /give the service shop the option `db`/],
+    [() => sagamesh.service("shop").subscriber("a", Paid, {}, nothing), /give the service shop the option `db`/],
     [
-      (mesh) => mesh.subscriber("a", undefined as never, {}, nothing),
+      (service) => service.subscriber("a", undefined as never, {}, nothing),
       /the subscriber a names something that is not the result of event/,
     ],
-    [(mesh) => mesh.subscriber("a", Paid, { publishes: [Paid] }, nothing), /cannot publish bank.paid/],
-    [(mesh) => mesh.subscriber("a", Paid, { timeout: "5 min" as never }, nothing), /"5 min" is no duration/],
-    [(mesh) => mesh.subscriber("a", Placed, {}, nothing), /a consumes placed, which shop does not publish/],
+    [(service) => service.subscriber("a", Paid, { publishes: [Paid] }, nothing), /cannot publish bank.paid/],
+    [(service) => service.subscriber("a", Paid, { timeout: "5 min" as never }, nothing), /"5 min" is no duration/],
+    [(service) => service.subscriber("a", Placed, {}, nothing), /a consumes placed, which shop does not publish/],
     [
-      (mesh) => [mesh.call("a", Paid, {}, nothing), mesh.cron("a", "@daily", {}, nothing)],
+      (service) => [service.call("a", Paid, {}, nothing), service.cron("a", "@daily", {}, nothing)],
       /has the name of another call/,
     ],
-    [(mesh) => mesh.operation("GET /orders" as never, id, {}, nothing), /serve a GET from your web framework/],
-    [(mesh) => mesh.operation("POST /orders/:id", id, {}, nothing), /like "POST \/orders\/\{id\}\/cancel"/],
+    [(service) => service.operation("GET /orders" as never, id, {}, nothing), /serve a GET from your web framework/],
+    [(service) => service.operation("POST /orders/:id", id, {}, nothing), /like "POST \/orders\/\{id\}\/cancel"/],
     [
-      (mesh) => ["a", "b"].map((name) => mesh.operation(`PUT /x/{${name}}`, id, {}, nothing)),
+      (service) => ["a", "b"].map((name) => service.operation(`PUT /x/{${name}}`, id, {}, nothing)),
       /route of the operation put-x-a/,
     ],
-    [(mesh) => mesh.saga("a", id), /the saga a has no initial state.*id: /],
+    [(service) => service.saga("a", id), /the saga a has no initial state.*id: /],
     [
-      (mesh) => mesh.saga("a", z.object({}), { key: "order_id" }).on(Paid, {}, nothing),
+      (service) => service.saga("a", z.object({}), { key: "order_id" }).on(Paid, {}, nothing),
       /by `order_id`, which bank.paid lacks/,
     ],
-    [(mesh) => mesh.event(event("a", id.extend({ at: z.date() }), { key: "id" })), /shop.a.v1: `at` .*z.iso.datetime/],
     [
-      (mesh) => mesh.event(event("a", z.object({ id: personal(z.string()) }), { key: "id" })),
+      (service) => service.event(event("a", id.extend({ at: z.date() }), { key: "id" })),
+      /shop.a.v1: `at` .*z.iso.datetime/,
+    ],
+    [
+      (service) => service.event(event("a", z.object({ id: personal(z.string()) }), { key: "id" })),
       /`id` cannot be personal/,
     ],
-    [(mesh) => mesh.publisher("a", [PlacedV1, event("placed", id, { key: "id" })]), /shop.placed.v1 is declared twice/],
-    [(mesh) => mesh.publisher("a", [Placed, Both]), /both with and without its downcast/],
+    [
+      (service) => service.publisher("a", [PlacedV1, event("placed", id, { key: "id" })]),
+      /shop.placed.v1 is declared twice/,
+    ],
+    [(service) => service.publisher("a", [Placed, Both]), /both with and without its downcast/],
   ];
   for (const [declare, message] of mistakes) {
-    const { mesh } = recorded();
-    assert.throws(() => [declare(mesh), describe(mesh.registry)], message);
+    const { service } = recorded();
+    assert.throws(() => [declare(service), describe(service.registry)], message);
   }
 });
 
 await test("marks, routes and a flow's deadline reach the contracts", (t) => {
-  const { mesh } = recorded();
+  const { service } = recorded();
   const about = z.object({ id: z.uuid().describe("The order.") }).describe("About an order.");
   const Held = event("held", about, { key: "id", entry: true, rests: true });
   const Dropped = event("dropped", about, { key: "id", offered: true });
   const Refunded = event("refunded", about, { key: "id", end: true, afterEnd: true });
-  mesh.operation("POST /holds", about, { name: "hold", publishes: [Held] }, nothing);
-  mesh.publisher("webhook", [Refunded], { route: "POST /webhook" });
-  mesh.subscriber("drop", Dropped, { publishes: [Refunded] }, nothing);
-  mesh.flow({ name: "order", entry: Held, ends: [Refunded], within: "2d" });
+  service.operation("POST /holds", about, { name: "hold", publishes: [Held] }, nothing);
+  service.publisher("webhook", [Refunded], { route: "POST /webhook" });
+  service.subscriber("drop", Dropped, { publishes: [Refunded] }, nothing);
+  service.flow({ name: "order", entry: Held, ends: [Refunded], within: "2d" });
 
-  const project = projectOf(t, describe(mesh.registry));
+  const project = projectOf(t, describe(service.registry));
   assert.equal(project.meshctl("sync").stderr, "");
   assert.deepEqual(JSON.parse(project.read("contracts/roles.json")), {
     rests: ["shop.held"],

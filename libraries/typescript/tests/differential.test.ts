@@ -10,7 +10,8 @@ import { z } from "zod";
 
 import { Sharing } from "../src/batch/sharing.ts";
 import type { Emitter } from "../src/effects.ts";
-import { event, service } from "../src/index.ts";
+import * as sagamesh from "../src/index.ts";
+import { event } from "../src/index.ts";
 import { withTicket } from "../src/testing/ticket.ts";
 import { clearOrphans, HARMLESS, leaveOrphan, note, Noted, TABLES, TRIGGERS } from "./habits.ts";
 import { TROUBLESOME, UNSHAREABLE, type Habit, type Scene } from "./habits.ts";
@@ -59,7 +60,7 @@ function seededHabits(seed: number, trouble?: Habit): Habit[][] {
 
 function declare({ orm, habits }: Plan, batch: number, blocker: Pick<Scene, "lock" | "othersDone">) {
   const logged: string[] = [];
-  const mesh = service("shop", { db: orm.database, batch, log: (message) => logged.push(message) });
+  const service = sagamesh.service("shop", { db: orm.database, batch, log: (message) => logged.push(message) });
   const handle = async (tx: Scene["tx"] & { envelope?: { attempt: number } }, { id, index, tags }: Body) => {
     const store = ofMiddleware.getStore() ?? {};
     const found = `users ${user.getStore()} and ${store.user}, ${tags.push("seen")} tag`;
@@ -71,24 +72,29 @@ function declare({ orm, habits }: Plan, batch: number, blocker: Pick<Scene, "loc
     return { index, found };
   };
   const publishes = [Noted];
-  mesh.subscriber("subscriber", Asked, { publishes, timeout: "1h" }, handle);
-  mesh.operation("POST /work", Asked.schema, { publishes, batch }, handle);
-  const saga = mesh.saga("work", z.object({ found: z.string().optional() }));
+  service.subscriber("subscriber", Asked, { publishes, timeout: "1h" }, handle);
+  service.operation("POST /work", Asked.schema, { publishes, batch }, handle);
+  const saga = service.saga("work", z.object({ found: z.string().optional() }));
   saga.onWithTx(Asked, { name: "step", publishes }, async (state, tx, body) => {
     state.found = (await handle(tx, body)).found;
   });
-  return { mesh, logged };
+  return { service, logged };
 }
 
 /** Sends the members as clients or the sidecar would, and gives the answers that each gets. */
-function sendAll({ kind, hasMiddleware }: Plan, { mesh }: ReturnType<typeof declare>, bodies: Body[], batch: number) {
+function sendAll(
+  { kind, hasMiddleware }: Plan,
+  { service }: ReturnType<typeof declare>,
+  bodies: Body[],
+  batch: number,
+) {
   const post = (path: string, body: unknown, headers = {}) => {
-    const serve = () => send(mesh, `POST ${path}`, body, headers);
+    const serve = () => send(service, `POST ${path}`, body, headers);
     return hasMiddleware ? ofMiddleware.run({}, serve) : serve();
   };
   if (kind === "request") return bodies.map((body) => post("/work", body, { "idempotency-key": body.id }));
 
-  const part = (mesh.registry.subscribers.get(kind) ?? mesh.registry.steps.get(kind)) as Emitter;
+  const part = (service.registry.subscribers.get(kind) ?? service.registry.steps.get(kind)) as Emitter;
   const deliver = (list: Body[], attempt: number) => {
     const attributes = ({ id }: Body) => ({ id, subject: id, correlationid: id, attempt });
     const events = list.map((body) => withTicket(part, posted("desk.asked.v1", body, attributes(body)) as never));

@@ -12,7 +12,8 @@ import { z } from "zod";
 
 import { prisma } from "../src/adapters/prisma.ts";
 import { typeorm } from "../src/adapters/typeorm.ts";
-import { event, outsideTransaction, service, type Database, type Delivery } from "../src/index.ts";
+import * as sagamesh from "../src/index.ts";
+import { event, outsideTransaction, type Database, type Delivery } from "../src/index.ts";
 import { withTicket } from "../src/testing/ticket.ts";
 import { posted, send, stopClock } from "./harness.ts";
 import { ORMS } from "./orms.ts";
@@ -32,9 +33,9 @@ await direct.query(`create table note (name text);
 
 /** A service whose subscriber runs the handler that each delivery brings along. */
 function bench<Db>(database: Database<Db>) {
-  const mesh = service("shop", { db: database as Database<unknown>, log: () => undefined });
+  const service = sagamesh.service("shop", { db: database as Database<unknown>, log: () => undefined });
   const handlers = new Map<string, Handler>();
-  mesh.subscriber("work", Asked, { publishes: [Done] }, (tx, { id }) => handlers.get(id)?.(tx));
+  service.subscriber("work", Asked, { publishes: [Done] }, (tx, { id }) => handlers.get(id)?.(tx));
   const deliver = (...batch: Handler[]) => {
     const events = batch.map((handler) => {
       const id = randomUUID();
@@ -42,14 +43,14 @@ function bench<Db>(database: Database<Db>) {
       const event = posted("desk.asked.v1", { id }, { id, subject: id, correlationid: id });
       return withTicket({ service: "shop", name: "work", publishes: [Done] }, event as never);
     });
-    return send(mesh, "POST /mesh/subscribers/work", events);
+    return send(service, "POST /mesh/subscribers/work", events);
   };
   const assertFails = async (handler: Handler, reason: RegExp) => {
     const { status, body } = await deliver(handler);
     assert.equal(status, 500);
     assert.match(body, reason);
   };
-  return { mesh, deliver, assertFails };
+  return { service, deliver, assertFails };
 }
 
 /** Takes the rows and the events that were committed since the last call. */
@@ -71,7 +72,7 @@ const failure = () => Promise.reject(new Error("no stock"));
 
 for (const [name, connect] of Object.entries(ORMS)) {
   const { database, client, statement, savepoint, own } = await connect({ connectionString: server.url, max: 2 });
-  const { mesh, deliver, assertFails } = bench(database);
+  const { service, deliver, assertFails } = bench(database);
   const write = async (name: string, db = client) => statement(db, insert(name));
 
   await test(`${name}: only a write in outsideTransaction outlives a failure`, async () => {
@@ -112,7 +113,7 @@ for (const [name, connect] of Object.entries(ORMS)) {
     for (const [deed, reason] of refusals) await assertFails(() => deed().catch(Boolean), reason);
     assert.deepEqual(await committed(), []);
 
-    const publisher = mesh.publisher("import", [Done]);
+    const publisher = service.publisher("import", [Done]);
     const goesOn = await deliver(async (tx) => {
       await undo((db) => statement(db, "select 1 from note for update")).catch(Boolean);
       await own(async (db) => {
@@ -244,7 +245,7 @@ await test("TypeORM's repositories and subscribers join, and hear of the commit 
   const source = await new DataSource({ type: "postgres", replication, entities: [Row] }).initialize();
   const database = typeorm(source);
   t.after(() => database.close());
-  const { mesh, deliver, assertFails } = bench(database);
+  const { service, deliver, assertFails } = bench(database);
   const rows = source.getRepository(Row);
   const keys = async () => (await direct.query("delete from probe_row returning key")).rows.map(({ key }) => key);
   const save = async () => {
@@ -272,7 +273,7 @@ await test("TypeORM's repositories and subscribers join, and hear of the commit 
   assert.deepEqual(heard, ["repository committed 1", "handler committed 1"]);
   assert.deepEqual([...(await keys()), ...(await committed())], ["saved", "inserted", "last", "last"]);
 
-  const unbegun = mesh.publisher("import", [Done]).within(source.manager, (tx) => tx.publish(Done, { id: "alone" }));
+  const unbegun = service.publisher("import", [Done]).within(source.manager, (tx) => tx.publish(Done, { id: "alone" }));
   await assert.rejects(unbegun, /cannot be committed/);
   assert.deepEqual(await committed(), []);
 });

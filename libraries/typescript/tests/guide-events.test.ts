@@ -13,11 +13,12 @@ import pg from "pg";
 import { z } from "zod";
 
 import { poolOptions } from "../src/adapters/pg.ts";
-import { event, join, personal, service } from "../src/index.ts";
+import * as sagamesh from "../src/index.ts";
+import { event, join, personal } from "../src/index.ts";
 import { SagaTest } from "../src/testing/index.ts";
 import { startDatabase } from "../src/testing/meshctl.ts";
 
-const mesh = service("trips");
+const service = sagamesh.service("trips");
 
 const Money = z.object({
   minor: z.int().describe("The amount in minor units."),
@@ -42,7 +43,7 @@ const TicketsIssued = event("trips.tickets_issued", trip, { key: "trip_id" });
 
 const Tickets = z.object({ isConfirmed: z.boolean().default(false), isPaid: z.boolean().default(false) });
 
-const tickets = mesh
+const tickets = service
   .saga("tickets", Tickets, { endsWhen: (state) => state.isConfirmed && state.isPaid })
   .on(TripConfirmed, { publishes: [TicketsIssued] }, (state, effects, { trip_id }) => {
     state.isConfirmed = true;
@@ -61,7 +62,7 @@ const LegUnneeded = event("trips.leg_unneeded", leg, { key: "leg_id" });
 const LegBooked = event("flights.leg_booked", leg, { key: "leg_id" });
 const LegRefused = event("flights.leg_refused", leg, { key: "leg_id" });
 
-const tour = mesh
+const tour = service
   .saga("tour", z.object({ legs: join(z.uuid()) }), { key: "trip_id", endsWhen: ({ legs }) => legs.hasEnded })
   .on(TourRequested, { publishes: [LegRequested] }, ({ legs }, effects, { trip_id, leg_ids }) => {
     for (const leg_id of legs.start(leg_ids).ask) effects.publish(LegRequested, { trip_id, leg_id });
@@ -119,8 +120,8 @@ await test("a refused leg undoes the booked one in either order", () => {
 
 await test("a step of version 2 takes version 1, and the reverse", () => {
   const Scales = z.object({ weight: z.int().default(0) });
-  const newer = mesh.saga("in-grams", Scales).on(BagWeighedV2, {}, (state, _, bag) => void (state.weight = bag.grams));
-  const older = mesh.saga("in-kilos", Scales).on(BagWeighed, {}, (state, _, bag) => void (state.weight = bag.kilos));
+  const newer = service.saga("in-grams", Scales).on(BagWeighedV2, {}, (state, _, bag) => void (state.weight = bag.grams));
+  const older = service.saga("in-kilos", Scales).on(BagWeighed, {}, (state, _, bag) => void (state.weight = bag.kilos));
   assert.equal(new SagaTest(newer).deliver(BagWeighed, { trip_id, kilos: 23 }).state(trip_id)?.weight, 23_000);
   assert.equal(new SagaTest(older).deliver(BagWeighedV2, { trip_id, grams: 23_400 }).state(trip_id)?.weight, 23);
 });

@@ -10,7 +10,8 @@ import type { ClientBase } from "pg";
 import { z } from "zod";
 
 import { postgres } from "../src/adapters/pg.ts";
-import { event, Problem, Reply, service, type RequestHead } from "../src/index.ts";
+import * as sagamesh from "../src/index.ts";
+import { event, Problem, Reply, type RequestHead } from "../src/index.ts";
 import { TestBed } from "../src/testing/index.ts";
 
 const TABLE =
@@ -26,7 +27,7 @@ const PaymentDue = event("payment_due", trip, { key: "trip_id" });
 const PaymentMissed = event("payment_missed", trip, { key: "trip_id" });
 const DayClosed = event("day_closed", z.object({ at: z.string() }), { key: "at" });
 
-const mesh = service("cashier", { db: postgres });
+const service = sagamesh.service("cashier", { db: postgres });
 
 const NewPayment = PaymentRequested.schema;
 
@@ -37,15 +38,20 @@ async function outcome({ db }: { db: ClientBase }, trip_id: string) {
 
 const context = ({ headers }: RequestHead) => ({ tenant: headers["x-tenant"]?.toString() });
 
-mesh.operation("POST /payments", NewPayment, { publishes: [PaymentRequested], context, outcome }, async (tx, body) => {
-  await tx.db.query("insert into payment (trip_id, tenant) values ($1, $2)", [body.trip_id, tx.context.tenant]);
-  tx.publish(PaymentRequested, body);
-  return Reply.accepted("pending").awaiting(body.trip_id);
-});
+service.operation(
+  "POST /payments",
+  NewPayment,
+  { publishes: [PaymentRequested], context, outcome },
+  async (tx, body) => {
+    await tx.db.query("insert into payment (trip_id, tenant) values ($1, $2)", [body.trip_id, tx.context.tenant]);
+    tx.publish(PaymentRequested, body);
+    return Reply.accepted("pending").awaiting(body.trip_id);
+  },
+);
 
 const Notice = z.object({ trip_id: z.uuid() });
 
-mesh.operation("POST /webhooks/paid", Notice, { publishes: [PaymentReceived] }, async (tx, { trip_id }) => {
+service.operation("POST /webhooks/paid", Notice, { publishes: [PaymentReceived] }, async (tx, { trip_id }) => {
   tx.continueFlow(trip_id);
   const known = await tx.db.query("select 1 from payment where trip_id = $1", [trip_id]);
   if (!known.rowCount) throw Problem.conflict("no such payment yet");
@@ -61,7 +67,7 @@ const provider = {
   },
 };
 
-mesh.call(
+service.call(
   "charge-card",
   PaymentRequested,
   {
@@ -82,18 +88,18 @@ mesh.call(
   },
 );
 
-mesh.subscriber("start-deadline", PaymentRequested, { publishes: [PaymentDue] }, (tx, { trip_id }) => {
+service.subscriber("start-deadline", PaymentRequested, { publishes: [PaymentDue] }, (tx, { trip_id }) => {
   tx.schedule(PaymentDue, { trip_id }, "15m");
 });
 
-mesh.subscriber("check-deadline", PaymentDue, { publishes: [PaymentMissed] }, async (tx, { trip_id }) => {
+service.subscriber("check-deadline", PaymentDue, { publishes: [PaymentMissed] }, async (tx, { trip_id }) => {
   const unpaid = await tx.db.query("select 1 from payment where trip_id = $1 and not is_paid for update", [trip_id]);
   if (unpaid.rowCount) tx.publish(PaymentMissed, { trip_id });
 });
 
-mesh.subscriber("stop-deadline", PaymentReceived, {}, (tx, { trip_id }) => tx.cancelScheduled(PaymentDue, trip_id));
+service.subscriber("stop-deadline", PaymentReceived, {}, (tx, { trip_id }) => tx.cancelScheduled(PaymentDue, trip_id));
 
-mesh.cron("close-day", "0 18 * * MON-FRI", { timeZone: "Europe/Berlin", publishes: [DayClosed] }, (effects, due) => {
+service.cron("close-day", "0 18 * * MON-FRI", { timeZone: "Europe/Berlin", publishes: [DayClosed] }, (effects, due) => {
   effects.publish(DayClosed, { at: due.toISOString() });
 });
 
@@ -102,7 +108,7 @@ writeFileSync(
   join(project, "mesh.toml"),
   '[project]\nname = "tests"\n\n[services.cashier]\ncommand = ["node"]\nrelay = true\n',
 );
-const bed = await TestBed.start(mesh, { project });
+const bed = await TestBed.start(service, { project });
 const rows = async (text: string, values: string[] = []) =>
   (await bed.transaction((db) => db.query(text, values))).rows;
 await rows(TABLE);

@@ -4,7 +4,8 @@ import { mock } from "node:test";
 
 import { allowPatience } from "../src/deadline.ts";
 import { route } from "../src/http/node.ts";
-import { service, type Database, type Service } from "../src/index.ts";
+import * as sagamesh from "../src/index.ts";
+import type { Database, Service } from "../src/index.ts";
 
 export const SEED = "6ba7b810-9dad-11d1-80b4-00c04fd430c8";
 
@@ -34,23 +35,28 @@ export function recorded() {
       }
     },
     async query(_, text, [value = "null"]) {
-      const [name, argument] = [/mesh\.(\w+)/.exec(text)?.[1] ?? "other", JSON.parse(value) as never];
+      const [name, argument] = [/service\.(\w+)/.exec(text)?.[1] ?? "other", JSON.parse(value) as never];
       if (name !== "other") log.push({ [name]: argument });
       return [{ result: JSON.stringify(answers[name]?.(name === "other" ? (text as never) : argument) ?? null) }];
     },
     close: async () => undefined,
   };
-  return { mesh: service("shop", { db, log: (_, error) => errors.push(error) }), db, log, errors, answers };
+  return { service: sagamesh.service("shop", { db, log: (_, error) => errors.push(error) }), db, log, errors, answers };
 }
 
-export async function send<Db>(mesh: Service<Db>, line: string, body: unknown, headers: Record<string, string> = {}) {
+export async function send<Db>(
+  service: Service<Db>,
+  line: string,
+  body: unknown,
+  headers: Record<string, string> = {},
+) {
   const [method = "", url = ""] = line.split(" ");
   const message = {
     headers: { "content-type": "application/json", ...headers },
     socket: { remoteAddress: "127.0.0.1" },
   };
   const bytes = Buffer.isBuffer(body) ? body : Buffer.from(JSON.stringify(body) ?? "");
-  const response = await route(mesh.registry, method, url)?.({ message, raw: message, body: [bytes] });
+  const response = await route(service.registry, method, url)?.({ message, raw: message, body: [bytes] });
   if (!response) throw new Error(`no route for ${line}`);
   return {
     ...response,

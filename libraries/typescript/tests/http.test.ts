@@ -52,9 +52,9 @@ await test("without a secret, only a direct peer on loopback is the sidecar", ()
 await test("the mounts work beside any body parser, and authentication can lie between their halves", async (t) => {
   process.env.MESH_WEBHOOK_SECRET = `whsec_${KEY.toString("base64")}`;
   t.after(() => delete process.env.MESH_WEBHOOK_SECRET);
-  const { mesh } = recorded();
-  mesh.cron("daily", "@daily", {}, () => undefined);
-  mesh.operation("POST /echo/{id}", z.object({ n: z.int() }).optional(), {}, (_, body, { id }) => ({ id, ...body }));
+  const { service } = recorded();
+  service.cron("daily", "@daily", {}, () => undefined);
+  service.operation("POST /echo/{id}", z.object({ n: z.int() }).optional(), {}, (_, body, { id }) => ({ id, ...body }));
 
   const [sidecar, operations] = [{ only: "sidecar" }, { only: "operations" }] as const;
   const guard: express.RequestHandler = (request, response, next) =>
@@ -62,19 +62,19 @@ await test("the mounts work beside any body parser, and authentication can lie b
   const urls = [];
   for (const parser of [express.json(), express.raw({ type: "*/*" }), express.text({ type: "*/*" })]) {
     const server = express()
-      .use(parser, middleware(mesh, sidecar), guard, middleware(mesh, operations))
+      .use(parser, middleware(service, sidecar), guard, middleware(service, operations))
       .listen(0, "127.0.0.1");
     t.after(() => server.close());
     await once(server, "listening");
     urls.push(`http://127.0.0.1:${(server.address() as AddressInfo).port}`);
   }
-  const app = fastify().register(plugin(mesh, sidecar));
+  const app = fastify().register(plugin(service, sidecar));
   app.register(async (guarded) => {
     guarded.addHook("onRequest", async (request, reply) =>
       request.headers.authorization ? undefined : reply.code(403).send(),
     );
     guarded.post("/own", async ({ body }) => body);
-    await guarded.register(plugin(mesh, operations));
+    await guarded.register(plugin(service, operations));
   });
   t.after(() => app.close());
   urls.push(await app.listen({ host: "127.0.0.1", port: 0 }));
@@ -139,10 +139,18 @@ await test("an address has a host and a port", () => {
 });
 
 await test("a call's signal aborts when the sidecar hangs up", { timeout: 120_000 }, async (t) => {
-  const [{ mesh }, calls] = [recorded(), new EventEmitter()];
+  const [{ service }, calls] = [recorded(), new EventEmitter()];
   const Asked = event("asked", z.object({ id: z.string() }), { key: "id" });
-  mesh.call("charge", Asked, { timeout: "1h" }, ({ signal }) => (calls.emit("begun", signal), once(signal, "abort")));
-  const [server, app] = [express().use(middleware(mesh)).listen(0, "127.0.0.1"), fastify().register(plugin(mesh))];
+  service.call(
+    "charge",
+    Asked,
+    { timeout: "1h" },
+    ({ signal }) => (calls.emit("begun", signal), once(signal, "abort")),
+  );
+  const [server, app] = [
+    express().use(middleware(service)).listen(0, "127.0.0.1"),
+    fastify().register(plugin(service)),
+  ];
   t.after(() => Promise.all([server.close(), app.close()]));
   await Promise.all([once(server, "listening"), app.listen({ host: "127.0.0.1", port: 0 })]);
   for (const listening of [server, app.server]) {

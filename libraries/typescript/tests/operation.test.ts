@@ -14,17 +14,17 @@ const TRACE = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01";
 const effect = { do: "publish", type: "shop.placed.v1", revision: 1, key: "k", key_field: "id", data: { id: "k" } };
 
 await test("a request is claimed as it came, and its reply is stored with its effects", async () => {
-  const { mesh, log } = recorded();
+  const { service, log } = recorded();
   const options = {
     name: "place",
     publishes: [Placed],
     context: ({ path }: { path: { shop?: string } }) => ({ tenant: path.shop }),
   };
-  mesh.operation("PUT /shops/{shop}", Order, options, (tx, order, { shop }) => {
+  service.operation("PUT /shops/{shop}", Order, options, (tx, order, { shop }) => {
     tx.publish(Placed, order);
     return Reply.created(`/orders/${order.id}`, { shop });
   });
-  const response = await send(mesh, "PUT /shops/a%2Fb?x=1", Buffer.from('\uFEFF{"id": "k", "more": 1}'), {
+  const response = await send(service, "PUT /shops/a%2Fb?x=1", Buffer.from('\uFEFF{"id": "k", "more": 1}'), {
     "idempotency-key": '"i"',
     traceparent: TRACE,
   });
@@ -45,10 +45,10 @@ await test("a request is claimed as it came, and its reply is stored with its ef
 });
 
 await test("a claim names its user or has a digest of its credentials, and nothing has a secret", async () => {
-  const { mesh, log } = recorded();
+  const { service, log } = recorded();
   const user = ({ headers }: RequestHead) => headers.login?.toString();
   const Account = z.object({ password: personal(z.string()), card_token: personal(z.string()), pin: z.int() });
-  mesh.operation("POST /accounts/{token}", Account, { user, secret: ["pin"] }, (_, body, path) => ({
+  service.operation("POST /accounts/{token}", Account, { user, secret: ["pin"] }, (_, body, path) => ({
     api_key: `${body.password} ${body.pin} ${path.token}`,
   }));
   const account = { password: "hush-1", card_token: "kept", pin: 4711004711 };
@@ -59,7 +59,7 @@ await test("a claim names its user or has a digest of its credentials, and nothi
     { authorization: "hush-3", login: "ada" },
   ];
   for (const headers of callers) {
-    const response = await send(mesh, "POST /accounts/hush-4", account, { "idempotency-key": "k", ...headers });
+    const response = await send(service, "POST /accounts/hush-4", account, { "idempotency-key": "k", ...headers });
     assert.deepEqual(response.body, { api_key: "hush-1 4711004711 hush-4" });
   }
   const claims = (log as { claim_request?: Submission }[]).flatMap((entry) => entry.claim_request ?? []);
@@ -75,8 +75,8 @@ await test("a claim names its user or has a digest of its credentials, and nothi
 });
 
 await test("a bad request gets a problem that says what and where, and begins no transaction", async () => {
-  const { mesh, log } = recorded();
-  mesh.operation("POST /orders/{number}", Order, { path: z.object({ number: z.coerce.number() }) }, () => 0);
+  const { service, log } = recorded();
+  service.operation("POST /orders/{number}", Order, { path: z.object({ number: z.coerce.number() }) }, () => 0);
   const cases: [string, unknown, Record<string, string>, number, RegExp][] = [
     ["1", { id: "k", lines: [{ count: 1.5 }] }, {}, 422, /^lines\[0\]\.count: /],
     ["1", undefined, {}, 422, /^body: /],
@@ -88,7 +88,7 @@ await test("a bad request gets a problem that says what and where, and begins no
     ["%ff", { id: "k" }, {}, 400, /percent-encoded/],
   ];
   for (const [number, body, headers, status, detail] of cases) {
-    const response = await send(mesh, `POST /orders/${number}`, body, headers);
+    const response = await send(service, `POST /orders/${number}`, body, headers);
     assert.deepEqual([response.status, response.headers["content-type"]], [status, "application/problem+json"]);
     assert.match(response.body.detail, detail);
   }
@@ -96,22 +96,22 @@ await test("a bad request gets a problem that says what and where, and begins no
 });
 
 await test("a value that cannot be a key is the client's mistake", async () => {
-  const { mesh } = recorded();
-  mesh.operation("POST /orders", Order, { publishes: [Placed] }, (tx, order) => tx.publish(Placed, order));
-  const { status, body } = await send(mesh, "POST /orders", { id: "two words" });
+  const { service } = recorded();
+  service.operation("POST /orders", Order, { publishes: [Placed] }, (tx, order) => tx.publish(Placed, order));
+  const { status, body } = await send(service, "POST /orders", { id: "two words" });
   assert.deepEqual([status, body.errors[0].field], [422, "id"]);
 });
 
 await test("a problem rolls back, an error's text stays in the log, and a lost race is rerun", async () => {
-  const { mesh, log, errors } = recorded();
+  const { service, log, errors } = recorded();
   const failures = [Problem.conflict("taken"), new Error("a secret"), postgresError("40P01"), postgresError("40001")];
-  mesh.operation("POST /orders", z.undefined(), {}, () =>
+  service.operation("POST /orders", z.undefined(), {}, () =>
     failures.length > 0 ? Promise.reject(failures.shift()) : undefined,
   );
   const conflict = { type: "urn:mesh:problem:conflict", title: "Conflict", status: 409, detail: "taken" };
-  assert.deepEqual((await send(mesh, "POST /orders", undefined)).body, conflict);
-  assert.equal((await send(mesh, "POST /orders", undefined)).body.detail, "the request failed inside the service");
-  assert.equal((await send(mesh, "POST /orders", undefined)).status, 204);
+  assert.deepEqual((await send(service, "POST /orders", undefined)).body, conflict);
+  assert.equal((await send(service, "POST /orders", undefined)).body.detail, "the request failed inside the service");
+  assert.equal((await send(service, "POST /orders", undefined)).status, 204);
   assert.deepEqual(
     log.filter((entry) => typeof entry === "string"),
     [...Array(4).fill("rollback"), "commit"],
@@ -122,13 +122,13 @@ await test("a problem rolls back, an error's text stays in the log, and a lost r
 await test("a lost commit stays in doubt if the runs that should resolve it fail", async () => {
   const unverified = { replayed: false, reply: { status: 503, body: { type: "urn:mesh:problem:unavailable" } } };
   for (const claim of [() => assert.fail(postgresError("57P01")), () => unverified]) {
-    const { mesh, answers } = recorded();
+    const { service, answers } = recorded();
     answers.commit = () => {
       answers.claim_request = claim;
       assert.fail(new Error("closed"));
     };
-    mesh.operation("POST /orders", z.undefined(), {}, () => undefined);
-    const { status, body } = await send(mesh, "POST /orders", undefined, { "idempotency-key": "k" });
+    service.operation("POST /orders", z.undefined(), {}, () => undefined);
+    const { status, body } = await send(service, "POST /orders", undefined, { "idempotency-key": "k" });
     assert.deepEqual([status, body.type], [503, "urn:mesh:problem:outcome-unknown"]);
   }
 });
@@ -148,11 +148,11 @@ await test("after a failure of the database, a request has the runs and the resp
     ["commit", lost, key, 3, 503, /may have been done/],
   ];
   for (const [failing, error, given, expectedRuns, expectedStatus, detail] of cases) {
-    const { mesh, answers } = recorded();
+    const { service, answers } = recorded();
     let runs = 0;
     answers[failing] = () => assert.fail(error);
-    mesh.operation("POST /orders", z.undefined(), {}, () => runs++);
-    const { status, headers, body } = await send(mesh, "POST /orders", undefined, given);
+    service.operation("POST /orders", z.undefined(), {}, () => runs++);
+    const { status, headers, body } = await send(service, "POST /orders", undefined, given);
     const retryAfter = expectedStatus === 503 ? "1" : undefined;
     assert.deepEqual([runs, status, headers["retry-after"]], [expectedRuns, expectedStatus, retryAfter], error.message);
     assert.match(body.detail, detail);
@@ -160,12 +160,12 @@ await test("after a failure of the database, a request has the runs and the resp
 });
 
 await test("a stored reply runs no handler, and can wait for the outcome", async () => {
-  const { mesh, log, answers, errors } = recorded();
+  const { service, log, answers, errors } = recorded();
   answers.claim_request = () => ({ reply: { status: 202, body: "begun", awaiting: "k" }, replayed: true });
   let read: (key: string) => unknown = () => undefined;
-  mesh.operation("POST /orders", z.undefined(), { outcome: async (_, key) => read(key) }, () => assert.fail());
+  service.operation("POST /orders", z.undefined(), { outcome: async (_, key) => read(key) }, () => assert.fail());
   const wait = async (prefer: string) => {
-    const { body, headers } = await send(mesh, "POST /orders", undefined, { prefer });
+    const { body, headers } = await send(service, "POST /orders", undefined, { prefer });
     assert.equal(headers["idempotency-replayed"], "true");
     return [body, headers["preference-applied"]];
   };
@@ -176,42 +176,42 @@ await test("a stored reply runs no handler, and can wait for the outcome", async
   assert.deepEqual(await wait("wait=99"), ["ended k", "wait=60"]);
   read = () => JSON.parse("");
   assert.deepEqual([await wait("wait=60"), errors.length], [["begun", undefined], 1]);
-  read = () => mesh.registry.stop();
+  read = () => service.registry.stop();
   assert.deepEqual(await wait("wait=60"), ["begun", undefined]);
   assert.ok(!log.includes("commit"));
 });
 
 await test("an operation may wait unasked, and answer a failed flow with any status", async () => {
-  const { mesh, answers } = recorded();
+  const { service, answers } = recorded();
   const outcome = async (_: unknown, how: string) => {
     if (how === "problem") throw Problem.conflict("sold out");
     return Reply.json(402, { error: "declined" });
   };
-  mesh.operation("POST /checkout", z.object({ note: z.string().optional() }), { outcome, wait: "30s" }, () => {});
+  service.operation("POST /checkout", z.object({ note: z.string().optional() }), { outcome, wait: "30s" }, () => {});
   for (const [how, expected] of [
     ["problem", [409, "application/problem+json", "sold out"]],
     ["reply", [402, "application/json", "declined"]],
   ] as const) {
     answers.claim_request = () => ({ reply: { status: 202, awaiting: how }, replayed: true });
     // The body is left out, because its only field is optional.
-    const { status, headers, body } = await send(mesh, "POST /checkout", undefined);
+    const { status, headers, body } = await send(service, "POST /checkout", undefined);
     assert.deepEqual([status, headers["content-type"], body.detail ?? body.error], expected);
     assert.equal(headers["preference-applied"], undefined);
   }
 });
 
 await test("a fixed segment wins over a parameter, whichever is declared first", async () => {
-  const { mesh } = recorded();
+  const { service } = recorded();
   for (const route of ["POST /orders/{id}", "POST /orders/all"] as const)
-    mesh.operation(route, z.undefined(), {}, () => route);
-  assert.equal((await send(mesh, "POST /orders/all", undefined)).body, "POST /orders/all");
-  assert.equal((await send(mesh, "POST /orders/7", undefined)).body, "POST /orders/{id}");
-  await assert.rejects(send(mesh, "POST /orders/", undefined), /no route/);
+    service.operation(route, z.undefined(), {}, () => route);
+  assert.equal((await send(service, "POST /orders/all", undefined)).body, "POST /orders/all");
+  assert.equal((await send(service, "POST /orders/7", undefined)).body, "POST /orders/{id}");
+  await assert.rejects(send(service, "POST /orders/", undefined), /no route/);
 });
 
 await test("a publisher adds its events to the application's transaction", async () => {
-  const { mesh, log } = recorded();
-  await mesh.publisher("import", [Placed]).within("db", (tx) => tx.publish(Placed, { id: "k" }), { tenant: "acme" });
+  const { service, log } = recorded();
+  await service.publisher("import", [Placed]).within("db", (tx) => tx.publish(Placed, { id: "k" }), { tenant: "acme" });
   assert.deepEqual(log, [
     { claim_request: { operation: "import", recorded: false, context: { tenant: "acme" } } },
     { apply: { effects: [[effect]] } },

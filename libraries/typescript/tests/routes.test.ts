@@ -25,9 +25,9 @@ function form(file: string): FormData {
 }
 
 await test("a route's request is recorded without its credentials, and is a rerun only in a sandbox", async (t) => {
-  const { mesh, log } = recorded();
-  const publisher = mesh.publisher("place", [Placed], { recorded: true, personal: ["card_token"], secret: ["pin"] });
-  const unrecorded = mesh.publisher("audit", [Placed]);
+  const { service, log } = recorded();
+  const publisher = service.publisher("place", [Placed], { recorded: true, personal: ["card_token"], secret: ["pin"] });
+  const unrecorded = service.publisher("audit", [Placed]);
   async function place() {
     caller().id ??= "ann";
     await unrecorded.within("db", (tx) => tx.publish(Placed, { id: "audit" }));
@@ -89,13 +89,13 @@ await test("a route's request is recorded without its credentials, and is a reru
 
   unrecorded.redo(Placed, () => undefined);
   const requests = { place: { recorded: true, personal: ["card_token"] }, audit: { redo: true } };
-  assert.deepEqual((describe(mesh.registry) as { requests: unknown }).requests, requests);
+  assert.deepEqual((describe(service.registry) as { requests: unknown }).requests, requests);
 });
 
 await test("Fastify serves a key of 128 characters, and leaves other long paths to the application", async (t) => {
-  const { mesh } = recorded();
-  mesh.operation("POST /orders/{id}/parts/{part}", z.undefined(), {}, (_, __, path) => path);
-  const app = fastify().register(ofFastify.plugin(mesh)).register(ofFastify.plugin(mesh), { prefix: "/v1" });
+  const { service } = recorded();
+  service.operation("POST /orders/{id}/parts/{part}", z.undefined(), {}, (_, __, path) => path);
+  const app = fastify().register(ofFastify.plugin(service)).register(ofFastify.plugin(service), { prefix: "/v1" });
   const seen: unknown[] = [];
   app.addHook("preHandler", async ({ params }) => void seen.push({ ...(params as object) }));
   app.post("/*", async () => "the application's");

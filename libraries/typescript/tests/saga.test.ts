@@ -3,7 +3,8 @@ import { test } from "node:test";
 
 import { z } from "zod";
 
-import { event, join, service, type SagaOptions } from "../src/index.ts";
+import * as sagamesh from "../src/index.ts";
+import { event, join, type SagaOptions } from "../src/index.ts";
 import { SagaTest } from "../src/testing/index.ts";
 import { posted, recorded, SEED, send } from "./harness.ts";
 
@@ -16,7 +17,7 @@ const [Expired, Completed, Cancelled] = [
   event("cancelled", id, { key: "id" }),
 ];
 
-const order = service("shop")
+const order = sagamesh.service("shop")
   .saga("order", z.object({ parts: join<string>(["a", "b"]) }), { endsWhen: ({ parts }) => parts.hasEnded })
   .on(Begun, { publishes: [Expired] }, (_, effects, begun) => effects.schedule(Expired, begun, "15m"))
   .on(Answered, { publishes: [Completed], key: "of" }, ({ parts }, effects, { of, part }) => {
@@ -33,10 +34,10 @@ const Tally = z.object({
 type Tally = z.infer<typeof Tally>;
 
 function tally(run: (state: Tally) => unknown, options: SagaOptions<Tally> = {}) {
-  const { mesh } = recorded();
-  mesh.saga("tally", Tally, options).on(Begun, {}, run as () => undefined);
+  const { service } = recorded();
+  service.saga("tally", Tally, options).on(Begun, {}, run as () => undefined);
   return (state: unknown, version = 1) =>
-    send(mesh, "POST /mesh/steps/tally-on-begun", {
+    send(service, "POST /mesh/steps/tally-on-begun", {
       event: posted("desk.begun.v1", { id: "k" }),
       key: "k",
       state,
@@ -118,7 +119,7 @@ await test("the test kit tries every order, and names the one that fails", () =>
 });
 
 await test("the test kit ends a saga that loops", () => {
-  const looping = (name: string) => service("shop").saga(name, z.object({}));
+  const looping = (name: string) => sagamesh.service("shop").saga(name, z.object({}));
   const atOnce = looping("a").on(Expired, { publishes: [Expired] }, (_, effects, body) =>
     effects.publish(Expired, body),
   );

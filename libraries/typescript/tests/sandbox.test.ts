@@ -16,7 +16,8 @@ import pg from "pg";
 import { z } from "zod";
 
 import type { Emitter } from "../src/effects.ts";
-import { event, service } from "../src/index.ts";
+import * as sagamesh from "../src/index.ts";
+import { event } from "../src/index.ts";
 import * as ofExpress from "../src/mounts/express.ts";
 import * as ofFastify from "../src/mounts/fastify.ts";
 import { withTicket } from "../src/testing/ticket.ts";
@@ -55,19 +56,19 @@ for (const [name, connect] of Object.entries({ ...ORMS, "an adapter of the appli
   await test(`${name} writes only to the sandbox's database`, async (t) => {
     const { database, statement, own } = await connect({ connectionString: server.url });
     t.after(() => database.close());
-    const mesh = service("shop", { db: database, log: () => undefined });
+    const service = sagamesh.service("shop", { db: database, log: () => undefined });
     const sell = async ({ db }: { db: unknown }) => void (await statement(db, SELL));
-    mesh.subscriber("note", Sold, {}, sell);
-    mesh.operation("POST /sales", z.undefined(), {}, sell);
-    const till = mesh.publisher("till", [Sold]);
+    service.subscriber("note", Sold, {}, sell);
+    service.operation("POST /sales", z.undefined(), {}, sell);
+    const till = service.publisher("till", [Sold]);
     const play = async (sandbox: string) => {
       process.env.MESH_SANDBOX_DATABASE = sandbox;
       const sold = posted("shop.sold.v1", { id: "k" }, { id: randomUUID() });
-      const delivery = withTicket(mesh.registry.subscribers.get("note") as Emitter, sold as never);
+      const delivery = withTicket(service.registry.subscribers.get("note") as Emitter, sold as never);
       const answers = [
-        await send(mesh, "POST /mesh/health/program", {}),
-        await send(mesh, "POST /mesh/subscribers/note", delivery),
-        await send(mesh, "POST /sales", undefined),
+        await send(service, "POST /mesh/health/program", {}),
+        await send(service, "POST /mesh/subscribers/note", delivery),
+        await send(service, "POST /sales", undefined),
       ];
       let caught: Error | undefined;
       const selling = own(async (db) => {
@@ -85,7 +86,7 @@ for (const [name, connect] of Object.entries({ ...ORMS, "an adapter of the appli
 
 await test("a replayed request does not reach a route whose database is another", async (t) => {
   const { database } = ORMS.pg({ connectionString: server.url });
-  service("shop", { db: database }).publisher("till", [Sold], { recorded: true });
+  sagamesh.service("shop", { db: database }).publisher("till", [Sold], { recorded: true });
   const sell = (body: unknown) => direct.query(SELL).then(() => body);
   const listening = express()
     .use(ofExpress.recordRequests(), express.json())

@@ -10,7 +10,8 @@ import type { ClientBase } from "pg";
 import { z } from "zod";
 
 import { postgres } from "../src/adapters/pg.ts";
-import { event, Reject, service, type Tx } from "../src/index.ts";
+import * as sagamesh from "../src/index.ts";
+import { event, Reject, type Tx } from "../src/index.ts";
 import { explore, SagaTest, TestBed } from "../src/testing/index.ts";
 
 const named = <Name extends string>(name: Name) => event(name, z.object({ id: z.string() }), { key: "id" });
@@ -18,9 +19,9 @@ const [Ordered, Paid, Expired, Asked] = [named("ordered"), named("paid"), named(
 const [Scored, Undone, Signed, Noted] = [named("scored"), named("undone"), named("signed"), named("noted")];
 const order = z.object({ count: z.int().default(0), is_paid: z.boolean().default(false) });
 
-const mesh = service("shop", { db: postgres });
+const service = sagamesh.service("shop", { db: postgres });
 
-const pure = mesh
+const pure = service
   .saga("pure", order, { endsWhen: (state) => state.is_paid })
   .on(Ordered, { publishes: [Expired] }, (state, effects, ordered) => {
     state.count += 1;
@@ -28,7 +29,7 @@ const pure = mesh
   })
   .on(Paid, {}, (state) => void (state.is_paid = true));
 
-const withSql = mesh
+const withSql = service
   .saga("with-sql", order, { endsWhen: (state) => state.is_paid })
   .on(Ordered, { publishes: [Expired] }, (state, effects, ordered) => {
     state.count += 1;
@@ -40,7 +41,7 @@ const withSql = mesh
     await tx.db.query("insert into item values ($1, $2)", [id, state.count]);
   });
 
-mesh.call(
+service.call(
   "score",
   Asked,
   { publishes: [Scored], result: z.int() },
@@ -60,32 +61,35 @@ async function note(tx: Tx<ClientBase, typeof Undone | typeof Noted>): Promise<v
 }
 
 const ofUser = ({ raw }: { raw: unknown }) => (raw as { user: { context: { tenant: string } } }).user.context;
-mesh.operation("POST /notes", z.undefined(), { publishes: [Undone, Noted], context: ofUser, batch: 8 }, (tx) => {
+service.operation("POST /notes", z.undefined(), { publishes: [Undone, Noted], context: ofUser, batch: 8 }, (tx) => {
   tx.continueFlow("loan");
   return note(tx);
 });
-mesh.subscriber("note", Signed, { publishes: [Undone, Noted] }, note);
+service.subscriber("note", Signed, { publishes: [Undone, Noted] }, note);
 
 const [Freed, Held] = [named("freed"), named("held")];
-const waitlist = mesh.saga("waitlist", order).on(Freed, { publishes: [Held] }, (_, effects, freed) => {
+const waitlist = service.saga("waitlist", order).on(Freed, { publishes: [Held] }, (_, effects, freed) => {
   effects.publish(Held, freed);
   effects.startFlow(Held, { id: "next" });
 });
-mesh.subscriber("pass-on", Freed, { publishes: [Held] }, (tx) => tx.startFlow(Held, { id: "next" }));
+service.subscriber("pass-on", Freed, { publishes: [Held] }, (tx) => tx.startFlow(Held, { id: "next" }));
 
 const Registered = event("registered", z.object({ id: z.int() }), { key: "id", entry: true });
 const Bought = event("bought", z.object({ user_id: z.int(), order_id: z.int() }), { key: "order_id" });
 const Returned = event("returned", z.object({ order_id: z.int() }), { key: "order_id" });
-mesh.operation("POST /users", z.undefined(), { publishes: [Registered] }, (tx) => tx.publish(Registered, { id: 1 }));
-mesh.operation("POST /purchases", z.undefined(), { publishes: [Bought], context: () => ({ tenant: "acme" }) }, (tx) =>
-  tx.publish(Bought, { user_id: 1, order_id: 1 }),
+service.operation("POST /users", z.undefined(), { publishes: [Registered] }, (tx) => tx.publish(Registered, { id: 1 }));
+service.operation(
+  "POST /purchases",
+  z.undefined(),
+  { publishes: [Bought], context: () => ({ tenant: "acme" }) },
+  (tx) => tx.publish(Bought, { user_id: 1, order_id: 1 }),
 );
-mesh.operation("POST /returns", z.undefined(), { publishes: [Returned] }, (tx) =>
+service.operation("POST /returns", z.undefined(), { publishes: [Returned] }, (tx) =>
   tx.publish(Returned, { order_id: 1 }),
 );
 
 const Stalled = named("stalled");
-mesh.call("stall", Stalled, { timeout: "10ms" }, async ({ signal }) => {
+service.call("stall", Stalled, { timeout: "10ms" }, async ({ signal }) => {
   await once(signal, "abort");
   signal.throwIfAborted();
 });
@@ -95,7 +99,7 @@ writeFileSync(
   join(project, "mesh.toml"),
   '[project]\nname = "tests"\n\n[services.shop]\ncommand = ["node"]\nrelay = true\n',
 );
-const bed = await TestBed.start(mesh, { project });
+const bed = await TestBed.start(service, { project });
 const rows = async (text: string) => (await bed.transaction((db) => db.query({ text, rowMode: "array" }))).rows;
 await rows("create table item (id text primary key, count integer)");
 

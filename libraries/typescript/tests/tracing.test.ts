@@ -13,7 +13,8 @@ import pg from "pg";
 import { z } from "zod";
 
 import type { Emitter } from "../src/effects.ts";
-import { event, service, type Tx } from "../src/index.ts";
+import * as sagamesh from "../src/index.ts";
+import { event, type Tx } from "../src/index.ts";
 import { migrate } from "../src/main.ts";
 import { withTicket } from "../src/testing/ticket.ts";
 import { posted, send, stopClock } from "./harness.ts";
@@ -46,7 +47,7 @@ function ids(count: number): string[] {
 /** A service whose parts each write a row and publish an event. A lone one undoes another of both in a savepoint. */
 function declare({ database, statement, savepoint }: Orm<unknown>) {
   const logged: unknown[] = [];
-  const mesh = service("shop", { db: database, schema, batch: 8, log: (...line) => logged.push(line) });
+  const service = sagamesh.service("shop", { db: database, schema, batch: 8, log: (...line) => logged.push(line) });
   const handle = async (tx: Tx<unknown, typeof Done>, { id }: { id: string }) => {
     const both = async (db: unknown) => {
       await statement(db, `insert into note values ('${id}')`);
@@ -59,10 +60,10 @@ function declare({ database, statement, savepoint }: Orm<unknown>) {
       /undone/,
     );
   };
-  mesh.capture("note", { keys: { id: "id" }, asFound: true });
-  mesh.subscriber("work", Asked, { publishes: [Done] }, handle);
-  mesh.operation("POST /work", id, { publishes: [Done], batch: 8 }, handle);
-  return { mesh, logged, handle, publisher: mesh.publisher("import", [Done]) };
+  service.capture("note", { keys: { id: "id" }, asFound: true });
+  service.subscriber("work", Asked, { publishes: [Done] }, handle);
+  service.operation("POST /work", id, { publishes: [Done], batch: 8 }, handle);
+  return { service, logged, handle, publisher: service.publisher("import", [Done]) };
 }
 
 /** Checks that each id has one row and one event. Gives the number of their transactions, and one statement. */
@@ -81,21 +82,21 @@ for (const [title, settings] of Object.entries(SETTINGS)) {
       instrumentation.setConfig(settings);
       const orm = await connect({ connectionString: server.url });
       t.after(() => orm.database.close());
-      const { mesh, logged, handle, publisher } = declare(orm);
-      await migrate(mesh.registry);
-      assert.equal((await send(mesh, "POST /mesh/health/program", {})).status, 204);
+      const { service, logged, handle, publisher } = declare(orm);
+      await migrate(service.registry);
+      assert.equal((await send(service, "POST /mesh/health/program", {})).status, 204);
 
       for (const all of [ids(1), ids(2)]) {
         const events = all.map((id) => posted("desk.asked.v1", { id }, { id, subject: id, correlationid: id }));
-        const list = events.map((one) => withTicket(mesh.registry.subscribers.get("work") as Emitter, one as never));
-        await send(mesh, "POST /mesh/subscribers/work", list);
+        const list = events.map((one) => withTicket(service.registry.subscribers.get("work") as Emitter, one as never));
+        await send(service, "POST /mesh/subscribers/work", list);
         const { transactions, sent } = await committed(all);
         assert.deepEqual([transactions, sent.includes("traceparent")], [1, title !== "its defaults"]);
       }
 
       const [first = "", ...burst] = ids(4);
-      await send(mesh, "POST /work", { id: first });
-      await Promise.all(burst.map((id) => send(mesh, "POST /work", { id })));
+      await send(service, "POST /work", { id: first });
+      await Promise.all(burst.map((id) => send(service, "POST /work", { id })));
       assert.equal((await committed([first, ...burst])).transactions, 3);
 
       const [own = ""] = ids(1);

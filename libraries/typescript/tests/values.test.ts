@@ -41,18 +41,18 @@ function withKey(value: unknown): object {
 
 await test("ordinary types read back equal, keep their marks, and have contracts that accept the same values", (t) => {
   const generator = new Generator(random(SEED));
-  const { mesh } = recorded();
+  const { service } = recorded();
   const cases = ORDINARY.map((leaf, index) => {
     const made = generator.object(...[leaf, generator.pick(ORDINARY)].map((it) => generator.around(it, 2)));
     const declared = eventOf(`event${index}`, made.type.shape);
-    mesh.subscriber(`read${index}`, declared, {}, nothing);
+    service.subscriber(`read${index}`, declared, {}, nothing);
     return { ...made, declared, samples: `contracts/schemas/${declared.name}/v1/samples` };
   });
-  mesh.publisher(
+  service.publisher(
     "all",
     cases.map(({ declared }) => declared),
   );
-  const project = projectOf(t, describe(mesh.registry));
+  const project = projectOf(t, describe(service.registry));
   const { status, stderr } = project.meshctl("sync");
   assert.deepEqual([status, stderr], [0, ""]);
   const listed = JSON.parse(project.read("contracts/personal.json")) as { fields: string[] };

@@ -25,16 +25,16 @@ class Charged(Event, service="bank", key="id", undone_by=Refunded):
 const SHOP: &str = r#"
 class Order(BaseModel):
     id: UUID
-@mesh.operation("POST /orders")
+@service.operation("POST /orders")
 def place(tx: Tx[Placed], body: Order) -> None:
     tx.publish(Placed(id=body.id, euros=1, zip="1"))
-@mesh.subscriber()
+@service.subscriber()
 def finish(tx: Tx[Done], event: Charged) -> None:
     tx.publish(Done(id=event.id))
 "#;
 
 const BANK: &str = r#"
-@mesh.subscriber()
+@service.subscriber()
 def charge(tx: Tx[Charged | Refunded], event: Placed) -> None:
     assert event.euros == 5
     tx.publish(Charged(id=event.id))
@@ -55,7 +55,7 @@ async fn in_project_of(team: &str) -> Project {
         project.write(&format!("{name}/mesh.toml"), &file);
         project.write(
             &format!("{name}/main.py"),
-            &format!("{EVENTS}mesh = Service('{name}', Psycopg()){code}mesh.main()"),
+            &format!("{EVENTS}service = Service('{name}', Psycopg()){code}service.main()"),
         );
         project.expect(0, &format!("sync --project {name}")).await;
     }

@@ -26,7 +26,7 @@ async fn every_edit_in_rust_is_safe_or_refused() {
 
 #[tokio::test]
 async fn every_edit_on_a_library_is_safe_or_refused() {
-    run(Code::Python, r#"`@mesh.call("charge")`"#, r#"(Saga, name="order")`"#).await;
+    run(Code::Python, r#"`@service.call("charge")`"#, r#"(Saga, name="order")`"#).await;
 }
 
 async fn run(code: Code, pinned_call: &str, pinned_saga: &str) {

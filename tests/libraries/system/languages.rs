@@ -81,7 +81,7 @@ async fn the_table_of_languages_holds_for_typescript() {
     };
     let uses = Vec::from_iter(names.iter().map(used)).join(",\n");
     let methods =
-        Vec::from_iter(names.iter().filter_map(|name| name.strip_prefix("mesh.")).map(|it| format!("{it:?}")))
+        Vec::from_iter(names.iter().filter_map(|name| name.strip_prefix("service.")).map(|it| format!("{it:?}")))
             .join(" | ");
     let program = format!(
         r#"
@@ -89,7 +89,7 @@ async fn the_table_of_languages_holds_for_typescript() {
         import type * as testing from "../src/testing/index.ts";
         type Service = library.Service<unknown>;
         declare const exported: typeof library & typeof testing;
-        declare const mesh: Service, saga: library.Saga<object>, tx: library.RequestTx<unknown>;
+        declare const service: Service, saga: library.Saga<object>, tx: library.RequestTx<unknown>;
         declare const operation: ReturnType<Service["operation"]>;
         declare const options: Parameters<Service["subscriber"]>[2] & Parameters<Service["call"]>[2] & Parameters<Service["operation"]>[2];
         export const uses = [{uses}];
@@ -115,7 +115,7 @@ import inspect, sagamesh, sagamesh.testing
 from sagamesh._handlers import Options
 listed = set({:?})
 def public(prefix, kind): return {{prefix + name for name in dir(kind) if not name.startswith("_")}}
-methods = public("mesh.", sagamesh.Service)
+methods = public("service.", sagamesh.Service)
 options = {{name for _, it in inspect.getmembers(sagamesh.Service, inspect.isfunction) for name in inspect.signature(it).parameters}}
 known = methods | public("tx.", sagamesh.Tx) | {{*sagamesh.__all__, *sagamesh.testing.__all__}}
 known |= {{name + "=" for name in options | set(Options.__annotations__)}}
@@ -125,5 +125,5 @@ print(sorted(listed - known), sorted(methods - listed))
     );
     fs::write(folder.join("table.py"), program).unwrap();
     let printed = succeeds(&project, &folder, "python3 table.py").await;
-    assert_eq!(printed.trim(), "[] ['mesh.aread_saga', 'mesh.describe', 'mesh.main', 'mesh.read_saga']");
+    assert_eq!(printed.trim(), "[] ['service.aread_saga', 'service.describe', 'service.main', 'service.read_saga']");
 }

@@ -17,16 +17,16 @@ from sagamesh import Event, Service
 from sagamesh.psycopg import Psycopg, Tx
 class Asked(Event, service="trips", key="id", entry=True, end=True):
     id: str
-mesh = Service("trips", Psycopg(), schema="trips.sql")
+service = Service("trips", Psycopg(), schema="trips.sql")
 assert sys.argv[1:] == ["describe"] or "LAPTOP_PASSWORD" not in os.environ
-@mesh.operation("POST /trips/{id}")
+@service.operation("POST /trips/{id}")
 def ask(tx: Tx[Asked], id: str) -> str:
     tx.publish(Asked(id=id))
     return id
-@mesh.subscriber()
+@service.subscriber()
 def note(tx: Tx, event: Asked) -> None:
     tx.db.execute("insert into noted values (%s)", [event.id])
-mesh.main()
+service.main()
 "#;
 const SECRET: &str = "hunter2-0123456789";
 
@@ -104,7 +104,7 @@ async fn the_six_commands_of_the_manual_end_with_a_green_doctor_and_a_team_can_j
 
     assert!(service.shutdown(PATIENCE).await.success(), "{}", service.log_tail(20));
 
-    project.replace("trips.py", "mesh.main()", "mesh.main() if len(__import__('sys').argv) > 1 else exit(0)");
+    project.replace("trips.py", "service.main()", "service.main() if len(__import__('sys').argv) > 1 else exit(0)");
     let failed = lasting(&run, "");
     assert_eq!(failed.wait_exit(PATIENCE).await.unwrap().code(), Some(1));
     assert!(
@@ -112,7 +112,7 @@ async fn the_six_commands_of_the_manual_end_with_a_green_doctor_and_a_team_can_j
         "{}",
         failed.log_tail(20)
     );
-    project.replace("trips.py", "exit(0)", "mesh.main()");
+    project.replace("trips.py", "exit(0)", "service.main()");
     let failed = lasting(&run.replace("keys/ca.crt", "missing.crt").replace(" --migrate", ""), "");
     assert_eq!(failed.wait_exit(PATIENCE).await.unwrap().code(), Some(1));
     assert!(failed.log_tail(20).contains("the sidecar of trips has ended"), "{}", failed.log_tail(20));

@@ -24,25 +24,25 @@ class Asked(Event, service="bank", key="id", entry=True):
     id: str
 class Charged(Event, service="bank", key="id", end=True):
     id: str
-mesh = Service("bank", Psycopg())
+service = Service("bank", Psycopg())
 def hold(what: str, id: str) -> None:
     with open(f"{what}-{id}", "a") as notes:
         notes.write("begun")
     while not Path(f"release-{id}").exists():
         time.sleep(0.02)
-@mesh.operation("POST /ask/{id}")
+@service.operation("POST /ask/{id}")
 def ask(tx: Tx[Asked], id: str) -> None:
     tx.publish(Asked(id=id))
-@mesh.operation("POST /slow/{id}")
+@service.operation("POST /slow/{id}")
 def slow(tx: Tx, id: str) -> None:
     hold("request", id)
 def record(tx: Tx[Charged], event: Asked, result: str) -> None:
     tx.publish(Charged(id=event.id))
-@mesh.call(record=record, timeout="25s", backoff="10ms")
+@service.call(record=record, timeout="25s", backoff="10ms")
 def charge(call: Call, event: Asked) -> str:
     hold("call", event.id)
     return "charged"
-mesh.main()
+service.main()
 "#;
 /// Like `npm start`, this script neither replaces itself with its server nor passes a signal on.
 const START: &str = "echo $PPID > run.pid\npython3 bank.py\nexit $?\n";

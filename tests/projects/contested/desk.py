@@ -8,7 +8,7 @@ from sagamesh.psycopg import Psycopg, Tx
 
 import events as ev
 
-mesh = Service("desk", Psycopg(), events=ev, schema="desk.sql")
+service = Service("desk", Psycopg(), events=ev, schema="desk.sql")
 HAS_BUGS = os.environ.get("BUGS") == "all"
 LEFT = {
     "mug": b"select stock from mug for update",
@@ -26,18 +26,18 @@ TAKE = {
 }
 
 
-@mesh.operation("POST /orders/{order}/{item}", only_publishes=True)
+@service.operation("POST /orders/{order}/{item}", only_publishes=True)
 def place(tx: Tx[ev.Placed], order: str, item: str) -> None:
     tx.publish(ev.Placed(order=order, item=item))
 
 
-@mesh.subscriber()
+@service.subscriber()
 def check(tx: Tx[ev.Checked | ev.Refused], event: ev.Placed) -> None:
     [(seen,)] = tx.db.execute(LEFT[event.item])
     tx.publish(ev.Checked(order=event.order, item=event.item, seen=seen) if seen > 0 else ev.Refused(order=event.order))
 
 
-@mesh.subscriber()
+@service.subscriber()
 def take(tx: Tx[ev.Sold | ev.Refused], event: ev.Checked) -> None:
     seen = event.seen
     if event.item in ("seat", "ticket"):
@@ -50,12 +50,12 @@ def take(tx: Tx[ev.Sold | ev.Refused], event: ev.Checked) -> None:
     tx.publish(ev.Sold(order=event.order))
 
 
-@mesh.operation("POST /bookings/{order}", only_publishes=True)
+@service.operation("POST /bookings/{order}", only_publishes=True)
 def request(tx: Tx[ev.Requested], order: str) -> None:
     tx.publish(ev.Requested(order=order, until=date(2001, 2, 3)))
 
 
-@mesh.subscriber()
+@service.subscriber()
 def hold(tx: Tx[ev.Held | ev.Refused], event: ev.Requested) -> None:
     [(free, cars)] = tx.db.execute("select free, version from hotel, garage for update")
     if free == 0 or cars >= 5:
@@ -76,12 +76,12 @@ def note_payment(tx: Tx[ev.Sold | ev.Declined], event: ev.Held, is_paid: bool) -
     tx.publish(ev.Sold(order=event.order))
 
 
-@mesh.call(record=note_payment)
+@service.call(record=note_payment)
 def charge(call: Call, event: ev.Held) -> bool:
     return True
 
 
-@mesh.subscriber()
+@service.subscriber()
 def release(tx: Tx[ev.Released], event: ev.Declined) -> None:
     [(free,)] = tx.db.execute("select free from hotel for update")
     [(before,)] = tx.db.execute("delete from hold where owner = %s returning free_before", [event.order])
@@ -90,4 +90,4 @@ def release(tx: Tx[ev.Released], event: ev.Declined) -> None:
 
 
 if __name__ == "__main__":
-    mesh.main()
+    service.main()

@@ -9,12 +9,12 @@ from sagamesh.psycopg import Psycopg, Tx
 import events as ev
 from events import BUGS
 
-mesh = Service("cloud", Psycopg(), events=ev, schema="cloud.sql")
+service = Service("cloud", Psycopg(), events=ev, schema="cloud.sql")
 CHANGE_QUOTA = "update quota set used = used + %s, changes = changes + 1, changed_at = now() where team = %s"
 
 
 # With one attempt, a rollback by `explore` makes a dead letter, which must leave no trace either.
-@mesh.subscriber(attempts=1)
+@service.subscriber(attempts=1)
 def reserve_quota(tx: Tx[ev.QuotaReserved], event: ev.EnvRequested) -> None:
     if "connection" in BUGS:
         with psycopg.connect(os.environ["MESH_DATABASE_URL"]) as other:
@@ -25,7 +25,7 @@ def reserve_quota(tx: Tx[ev.QuotaReserved], event: ev.EnvRequested) -> None:
     tx.publish(ev.QuotaReserved(env=event.env))
 
 
-@mesh.subscriber()
+@service.subscriber()
 def release_quota(tx: Tx[ev.QuotaReleased], event: ev.QuotaUnneeded) -> None:
     for team, cpus in tx.db.execute("delete from share where env = %s returning team, cpus", [event.env]):
         tx.db.execute(CHANGE_QUOTA, [-1 if "amount" in BUGS else -cpus, team])
@@ -44,15 +44,15 @@ def note_vm(tx: Tx[ev.VmCreated | ev.VmRefused], event: ev.EnvRequested, is_crea
     tx.publish(ev.VmCreated(env=event.env, cents=500 * cpus))
 
 
-@mesh.call(record=note_vm)
+@service.call(record=note_vm)
 def create_vm(call: Call, event: ev.EnvRequested) -> bool:
     return True
 
 
-@mesh.subscriber()
+@service.subscriber()
 def delete_vm(tx: Tx[ev.VmDeleted], event: ev.VmUnneeded) -> None:
     tx.publish(ev.VmDeleted(env=event.env))
 
 
 if __name__ == "__main__":
-    mesh.main()
+    service.main()

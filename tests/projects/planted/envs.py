@@ -12,7 +12,7 @@ from sagamesh.psycopg import Psycopg, Tx
 import events as ev
 from events import BUGS
 
-mesh = Service("envs", Psycopg(), events=ev)
+service = Service("envs", Psycopg(), events=ev)
 Next = ev.EnvReady | ev.LeaseDue | ev.VmUnneeded | ev.QuotaUnneeded | ev.EnvDeleted
 Part = Literal["asked", "held", "unneeded", "gone"]
 
@@ -22,7 +22,7 @@ class Wish(BaseModel):
     cpus: int
 
 
-@mesh.operation("POST /envs/{env}", only_publishes=True)
+@service.operation("POST /envs/{env}", only_publishes=True)
 def request_env(tx: Tx[ev.EnvRequested], env: str, wish: Wish) -> None:
     if "request" in BUGS:
         with psycopg.connect(os.environ["MESH_DATABASE_URL"]) as other:
@@ -30,12 +30,12 @@ def request_env(tx: Tx[ev.EnvRequested], env: str, wish: Wish) -> None:
     tx.publish(ev.EnvRequested(env=env, team=wish.team, cpus=wish.cpus))
 
 
-@mesh.operation("POST /envs/{env}/delete", only_publishes=True)
+@service.operation("POST /envs/{env}/delete", only_publishes=True)
 def delete_env(tx: Tx[ev.DeletionRequested], env: str) -> None:
     tx.publish(ev.DeletionRequested(env=env))
 
 
-@mesh.saga
+@service.saga
 class Env(Saga):
     stage: Literal["building", "ready", "stopping", "deleted"] = "building"
     quota: Part = "asked"
@@ -90,4 +90,4 @@ class Env(Saga):
 
 
 if __name__ == "__main__":
-    mesh.main()
+    service.main()

@@ -5,7 +5,7 @@ from sagamesh.psycopg import Psycopg, Tx
 
 import events as ev
 
-mesh = Service("hosting", Psycopg(), events=ev)
+service = Service("hosting", Psycopg(), events=ev)
 
 
 def note_domain(tx: Tx[ev.DomainRegistered | ev.DomainRefused], event: ev.SignupReceived, agreed: bool) -> None:
@@ -13,7 +13,7 @@ def note_domain(tx: Tx[ev.DomainRegistered | ev.DomainRefused], event: ev.Signup
     tx.publish(answer(domain=event.domain))
 
 
-@mesh.call(record=note_domain)
+@service.call(record=note_domain)
 def register_domain(call: Call, event: ev.SignupReceived) -> bool:
     return True
 
@@ -25,7 +25,7 @@ def note_mailboxes(
     tx.publish(answer(domain=event.domain))
 
 
-@mesh.call(record=note_mailboxes)
+@service.call(record=note_mailboxes)
 def create_mailboxes(call: Call, event: ev.MailboxesRequested) -> bool:
     return True
 
@@ -35,20 +35,20 @@ def note_site(tx: Tx[ev.SiteCreated | ev.SiteRefused], event: ev.SiteRequested, 
     tx.publish(answer(domain=event.domain))
 
 
-@mesh.call(record=note_site)
+@service.call(record=note_site)
 def create_site(call: Call, event: ev.SiteRequested) -> bool:
     return True
 
 
-@mesh.subscriber()
+@service.subscriber()
 def delete_mailboxes(tx: Tx[ev.MailboxesDeleted], event: ev.MailboxesUnneeded) -> None:
     tx.publish(ev.MailboxesDeleted(domain=event.domain))
 
 
-@mesh.subscriber()
+@service.subscriber()
 def release_domain(tx: Tx[ev.DomainReleased], event: ev.DomainUnneeded) -> None:
     tx.publish(ev.DomainReleased(domain=event.domain))
 
 
 if __name__ == "__main__":
-    mesh.main()
+    service.main()

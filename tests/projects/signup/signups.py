@@ -5,15 +5,15 @@ from sagamesh.psycopg import Psycopg, Tx
 
 import events as ev
 
-mesh = Service("signups", Psycopg(), events=ev)
+service = Service("signups", Psycopg(), events=ev)
 
 
-@mesh.operation("POST /signups/{domain}", only_publishes=True)
+@service.operation("POST /signups/{domain}", only_publishes=True)
 def sign_up(tx: Tx[ev.SignupReceived], domain: str) -> None:
     tx.publish(ev.SignupReceived(domain=domain))
 
 
-@mesh.saga
+@service.saga
 class Signup(Saga):
     stage: str = "registering domain"
 
@@ -54,4 +54,4 @@ class Signup(Saga):
 
 
 if __name__ == "__main__":
-    mesh.main()
+    service.main()

@@ -23,8 +23,8 @@ fn services_in_three_languages_consume_each_others_events() {
     // With this step, the trip waits for the Python service.
     let steps = "steps: [{ after: TripConfirmed, expect: [AuditNoteTaken] }]";
     let ends = "ends: [TripConfirmed, TripCancelled]";
-    let flow = format!("mesh.flow({{ name: 'trip', entry: TripRequested, {ends}, {steps} }});");
-    project.replace_first("trips.ts", "if (isMain(", &format!("{flow}\nif (isMain("));
+    let flow = format!("service.flow({{ name: 'trip', entry: TripRequested, {ends}, {steps} }});");
+    project.replace_first("trips.ts", "if (sagamesh.isMain(", &format!("{flow}\nif (sagamesh.isMain("));
     project.run(0, "meshctl sync");
     let demo = project.run(0, "meshctl demo");
     assert!(demo.contains("3 of 3 flows finished") && demo.contains("take-note, because of TripConfirmed"), "{demo}");

@@ -51,8 +51,8 @@ async fn in_typescript() {
     project.replace_first("package.json", "\"pg\":", &(tracing.concat() + "\"pg\":"));
     project.write("tracing.cjs", include_str!("production/tracing.cjs.in"));
     project.write("payments.sql", TABLE);
-    let code = [include_str!("production/payments.ts.in"), "if (isMain("].concat();
-    project.replace_first("payments.ts", "if (isMain(", &code);
+    let code = [include_str!("production/payments.ts.in"), "if (sagamesh.isMain("].concat();
+    project.replace_first("payments.ts", "if (sagamesh.isMain(", &code);
     project.run(0, "meshctl sync");
     live(&project, &["node", "--import", "./tracing.cjs", "--import", "tsx", "payments.ts"], true).await;
 }

@@ -272,7 +272,7 @@ class Service(Registry[Db]):
         operation = next((it for it in self._operations() if it.function is of), None)
         emitter = of._emitter if isinstance(of, Publisher) else operation
         if emitter is None or self._emitters.get(emitter.name) is not emitter:
-            raise DeclarationError(f"write `@mesh.redo(...)` with an operation or a named publisher of {self.name}")
+            raise DeclarationError(f"write `@service.redo(...)` with an operation or a named publisher of {self.name}")
 
         def declare(function: Callable[[Tx[Db, P], E], Result]) -> Callable[[Tx[Db, P], E], Result]:
             self._check_style(function)
@@ -309,7 +309,7 @@ class Service(Registry[Db]):
         return declare
 
     def saga(self, saga: type[S]) -> type[S]:
-        """Adds a saga; write `@mesh.saga` above its class."""
+        """Adds a saga; write `@service.saga` above its class."""
         for step in steps_of(saga):
             self._check_style(step.function if step.has_transaction else None)
             self._register(step)
@@ -387,7 +387,7 @@ class Service(Registry[Db]):
         It reads in the transaction of `db`, or else in that of the running handler, or else in a new one.
         """
         if self.database.is_async:
-            raise TypeError("the service's adapter is async: write `await mesh.aread_saga(...)`")
+            raise TypeError("the service's adapter is async: write `await service.aread_saga(...)`")
         return drive(self._read_saga(saga, str(key), db))
 
     async def aread_saga(self, saga: type[S], key: str | int | UUID, db: Db | None = None) -> S | None:
@@ -424,7 +424,7 @@ class Service(Registry[Db]):
 
 def _check_parentheses(name: object, decorator: str) -> None:
     if callable(name):
-        raise DeclarationError(f"write `@mesh.{decorator}()`, with parentheses")
+        raise DeclarationError(f"write `@service.{decorator}()`, with parentheses")
 
 
 def _one_event(function: Callable[..., Any], others: dict[str, Any]) -> type[Event]:

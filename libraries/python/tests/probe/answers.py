@@ -21,16 +21,16 @@ class Answered(Event, service="probe", key="id", end=True):
     wording: str
 
 
-mesh = Service("probe", Psycopg(), schema="tests/probe/incidents.sql")
+service = Service("probe", Psycopg(), schema="tests/probe/incidents.sql")
 # A test names its tables here.
 
 
-@mesh.operation("POST /questions/{id}/{product_id}")
+@service.operation("POST /questions/{id}/{product_id}")
 def ask(tx: Tx[Asked], id: str, product_id: int) -> None:
     tx.publish(Asked(id=id, product_id=product_id))
 
 
-@mesh.subscriber(attempts=1)
+@service.subscriber(attempts=1)
 def answer(tx: Tx[Answered], question: Asked) -> None:
     tx.db.execute("select set_config('app.tenant', 'north', true)")
     call = sql.SQL("select coalesce({}(%s::integer), 'none')").format(sql.Identifier(question.id))
@@ -39,4 +39,4 @@ def answer(tx: Tx[Answered], question: Asked) -> None:
 
 
 if __name__ == "__main__":
-    mesh.main()
+    service.main()

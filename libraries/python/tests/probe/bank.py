@@ -30,11 +30,11 @@ class Cancelled(Order, service="probe", end=True):
     """It will not be charged."""
 
 
-mesh = Service("probe", Psycopg(), schema="tests/probe/incidents.sql")
-mesh.capture("price", keys={"sku": "sku"})
+service = Service("probe", Psycopg(), schema="tests/probe/incidents.sql")
+service.capture("price", keys={"sku": "sku"})
 
 
-@mesh.operation("POST /orders/{id}/{sku}")
+@service.operation("POST /orders/{id}/{sku}")
 def place(tx: Tx[Placed | Due], id: str, sku: str) -> None:
     price = tx.db.execute("select cents from price where sku = %s", [sku]).fetchone()
     price = price or tx.db.execute("select cents from offer where sku = %s", [sku]).fetchone()
@@ -55,18 +55,18 @@ def cancel(tx: Tx[Cancelled], order: Placed, _: GaveUp) -> None:
     expire(tx, Due(id=order.id))
 
 
-@mesh.call(record=note_charge, attempts=3, backoff="10ms")
+@service.call(record=note_charge, attempts=3, backoff="10ms")
 def charge(_: Call, order: Placed) -> str:
     if Path(f"away-{order.id}").exists():
         raise TimeoutError("the bank is away")
     return "charged"
 
 
-@mesh.subscriber()
+@service.subscriber()
 def expire(tx: Tx[Cancelled], due: Due) -> None:
     if tx.db.execute("update orders set state = 'cancelled' where id = %s and state = 'open'", [due.id]).rowcount:
         tx.publish(Cancelled(id=due.id))
 
 
 if __name__ == "__main__":
-    mesh.main()
+    service.main()

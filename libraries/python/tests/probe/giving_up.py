@@ -6,7 +6,7 @@ from probe_events import Keyed
 from sagamesh import Call, Effects, GaveUp, Personal, Saga, Service, step
 from sagamesh.psycopg import Psycopg, Tx
 
-mesh = Service("probe", Psycopg())
+service = Service("probe", Psycopg())
 
 
 class Placed(Keyed, service="probe", entry=True):
@@ -34,7 +34,7 @@ class Cancelled(Keyed, service="probe", end=True, undo=True):
     pass
 
 
-@mesh.operation("POST /orders", only_publishes=True)
+@service.operation("POST /orders", only_publishes=True)
 def place(tx: Tx[Placed], order: Placed) -> None:
     tx.publish(order)
 
@@ -43,14 +43,14 @@ def abandon(tx: Tx[Abandoned], order: Placed, gave_up: GaveUp) -> None:
     tx.publish(Abandoned(id=order.id, idempotency_key=gave_up.idempotency_key, error=gave_up.error))
 
 
-@mesh.call(backoff="1h", give_up=abandon, give_up_after=timedelta(seconds=2))
+@service.call(backoff="1h", give_up=abandon, give_up_after=timedelta(seconds=2))
 def ask_bank(call: Call[Approved | Abandoned], order: Placed) -> None:
     if order.id == "down":
         raise ConnectionError(f"the bank of {order.payer} is down")
     call.publish(Approved(id=order.id))
 
 
-@mesh.saga
+@service.saga
 class Order(Saga):
     is_decided: bool = False
 
@@ -69,4 +69,4 @@ class Order(Saga):
 
 
 if __name__ == "__main__":
-    mesh.main()
+    service.main()

@@ -7,7 +7,7 @@ from pydantic import BaseModel
 from sagamesh import Call, Effects, Event, GaveUp, Personal, Reject, Saga, Service, step
 from sagamesh.psycopg import Psycopg, Tx
 
-mesh = Service("python", Psycopg())
+service = Service("python", Psycopg())
 
 
 class Booked(Event, service="python", key="id", entry=True, end=True):
@@ -30,13 +30,13 @@ class Guest(BaseModel):
     password: str
 
 
-@mesh.operation("POST /guests")
+@service.operation("POST /guests")
 def sign_up(tx: Tx[Booked | Invited], guest: Guest) -> None:
     tx.publish(Booked(id="python-booking", name=guest.name))
     tx.publish(Invited(id="python-invitation", name=guest.name))
 
 
-@mesh.operation("POST /refusals/{name}")
+@service.operation("POST /refusals/{name}")
 def refuse(tx: Tx, name: str, guest: Guest) -> None:
     try:
         tx.db.execute("insert into guest values (%s, %s, 9)", [name, guest.password])
@@ -44,7 +44,7 @@ def refuse(tx: Tx, name: str, guest: Guest) -> None:
         raise RuntimeError(f"no seat for {guest.name} with {guest.password}") from error
 
 
-@mesh.subscriber(attempts=2)
+@service.subscriber(attempts=2)
 def seat(tx: Tx, booked: Booked) -> None:
     tx.db.execute("insert into guest values (%s, %s, 9)", [booked.name, os.environ["SMS_KEY"]])
 
@@ -53,12 +53,12 @@ def abandon(tx: Tx[Abandoned], invited: Invited, gave_up: GaveUp) -> None:
     tx.publish(Abandoned(id=invited.id, reason=gave_up.error))
 
 
-@mesh.call(attempts=2, give_up=abandon)
+@service.call(attempts=2, give_up=abandon)
 def send_text(call: Call, invited: Invited) -> None:
     raise ConnectionError(f"503 for {os.environ['SMS_URL']} as {os.environ['SMS_KEY']} to {invited.name}")
 
 
-@mesh.saga
+@service.saga
 class Invitation(Saga):
     name: str = ""
 
@@ -72,4 +72,4 @@ class Invitation(Saga):
 
 
 if __name__ == "__main__":
-    mesh.main()
+    service.main()

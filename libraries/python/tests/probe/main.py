@@ -21,9 +21,9 @@ allow_patience()
 HAS_BUG = bool(os.environ.get("PROBE_BUG"))
 
 rows = import_module(f"on_{os.environ['PROBE_ADAPTER']}")
-mesh: Service[Any] = Service("probe", rows.database, schema=Path(__file__).with_name("schema.sql"), batch=64)
-mesh.publisher("import", ev.BatchRequested, ev.ParcelWeighed)
-probe_loans.declare(mesh, rows)
+service: Service[Any] = Service("probe", rows.database, schema=Path(__file__).with_name("schema.sql"), batch=64)
+service.publisher("import", ev.BatchRequested, ev.ParcelWeighed)
+probe_loans.declare(service, rows)
 
 
 class Work(BaseModel):
@@ -58,7 +58,7 @@ def work_outcome(tx: Tx[Any], key: str) -> Reply | None:
     return None if note is None else Reply.ok({"id": key, "note": note})
 
 
-@mesh.operation("POST /work", context=tenant, outcome=work_outcome, batch=1)
+@service.operation("POST /work", context=tenant, outcome=work_outcome, batch=1)
 def request_work(tx: Tx[Any, ev.WorkRequested], work: Work) -> Reply:
     rows.add(tx.db, "request", work.id, work.how)
     tx.publish(ev.WorkRequested(id=work.id, how=work.how))
@@ -71,25 +71,25 @@ def request_work(tx: Tx[Any, ev.WorkRequested], work: Work) -> Reply:
     return Reply.accepted({"id": work.id, "ticket": tx.derive_id("ticket")}).awaiting(work.id)
 
 
-@mesh.operation("POST /parcels/{id}/weight", only_publishes=True, batch=64)
+@service.operation("POST /parcels/{id}/weight", only_publishes=True, batch=64)
 def weigh_parcel(tx: Tx[Any, ev.ParcelWeighedV2], id: str, weight: Weight) -> Reply:
     tx.publish(ev.ParcelWeighedV2(id=id, grams=weight.grams))
     return Reply.accepted({"id": id})
 
 
-@mesh.operation("POST /orders", only_publishes=True, batch=64)
+@service.operation("POST /orders", only_publishes=True, batch=64)
 def place_order(tx: Tx[Any, ev.OrderPlaced], order: NewOrder) -> Reply:
     tx.publish(ev.OrderPlaced(id=order.id, phone=order.phone, wait_ms=order.wait_ms))
     return Reply.accepted({"id": order.id})
 
 
-@mesh.operation("POST /orders/{id}/parts", only_publishes=True, batch=64)
+@service.operation("POST /orders/{id}/parts", only_publishes=True, batch=64)
 def finish_part(tx: Tx[Any, ev.PartDone], id: str, body: Part) -> Reply:
     tx.publish(ev.PartDone(id=id, part=body.part))
     return Reply.accepted({"id": id})
 
 
-@mesh.operation("POST /holds", batch=64)
+@service.operation("POST /holds", batch=64)
 def hold_seat(tx: Tx[Any, ev.SeatHeld | ev.HoldExpired], hold: Hold) -> Reply:
     rows.add(tx.db, "hold", hold.id, "")
     tx.publish(ev.SeatHeld(id=hold.id))
@@ -119,28 +119,28 @@ def work(tx: Tx[Any, ev.WorkDone], key: str, how: str) -> None:
     if how == "misquery":
         probe_branches.misquery(tx, rows)
     if how == "saga":
-        order = mesh.read_saga(Order, key)
+        order = service.read_saga(Order, key)
         rows.add(tx.db, "phone", key, order.phone if order else "unseen")
     if how == "savepoint":
         probe_branches.use_savepoints(tx, rows, key)
 
 
-@mesh.subscriber(batch=1, attempts=2, backoff="50ms")
+@service.subscriber(batch=1, attempts=2, backoff="50ms")
 def do_work(tx: Tx[Any, ev.WorkDone], event: ev.WorkRequested) -> None:
     work(tx, event.id, event.how)
 
 
-@mesh.subscriber(batch=16, attempts=2, backoff=timedelta(milliseconds=50))
+@service.subscriber(batch=16, attempts=2, backoff=timedelta(milliseconds=50))
 def do_batch(tx: Tx[Any, ev.WorkDone], event: ev.BatchRequested) -> None:
     work(tx, event.id, event.how)
 
 
-@mesh.subscriber(read_model="weights", reset=lambda tx: rows.clear(tx.db, "weight"))
+@service.subscriber(read_model="weights", reset=lambda tx: rows.clear(tx.db, "weight"))
 def note_weight(tx: Tx[Any], event: ev.ParcelWeighedV2) -> None:
     rows.add(tx.db, "weight", event.id, str(event.grams))
 
 
-@mesh.subscriber()
+@service.subscriber()
 def confirm_hold(tx: Tx[Any, ev.HoldConfirmed], event: ev.SeatHeld) -> None:
     if rows.find(tx.db, "hold", event.id) is None:
         raise Reject("there is no such hold")
@@ -151,14 +151,14 @@ def confirm_hold(tx: Tx[Any, ev.HoldConfirmed], event: ev.SeatHeld) -> None:
     tx.publish(ev.HoldConfirmed(id=event.id))
 
 
-@mesh.subscriber()
+@service.subscriber()
 def expire_hold(tx: Tx[Any, ev.HoldReleased], event: ev.HoldExpired) -> None:
     if rows.find(tx.db, "confirmed", event.id) is None:
         rows.add(tx.db, "released", event.id, "")
         tx.publish(ev.HoldReleased(id=event.id))
 
 
-@mesh.saga
+@service.saga
 class Order(Saga):
     phone: str = ""
     parts: Join = Join.of("a", "b")
@@ -184,21 +184,21 @@ class Order(Saga):
             effects.publish_all(ev.PartUndone(id=event.id, part=part) for part in decision.undo)
 
 
-mesh.flow("work", entry=ev.WorkRequested, ends=[ev.WorkDone], steps=[Step(ev.WorkRequested, [ev.WorkDone])])
-mesh.flow("batch", entry=ev.BatchRequested, ends=[ev.WorkDone], steps=[Step(ev.BatchRequested, [ev.WorkDone])])
-mesh.flow("parcel", entry=ev.ParcelWeighed, ends=[ev.ParcelWeighed])
+service.flow("work", entry=ev.WorkRequested, ends=[ev.WorkDone], steps=[Step(ev.WorkRequested, [ev.WorkDone])])
+service.flow("batch", entry=ev.BatchRequested, ends=[ev.WorkDone], steps=[Step(ev.BatchRequested, [ev.WorkDone])])
+service.flow("parcel", entry=ev.ParcelWeighed, ends=[ev.ParcelWeighed])
 order_ends, hold_ends = (ev.OrderCompleted, ev.OrderCancelled), (ev.HoldConfirmed, ev.HoldReleased)
 undone = Step(ev.PartDone, [ev.PartUndone], given=ev.OrderCancelled)
-mesh.flow("order", entry=ev.OrderPlaced, ends=order_ends, steps=[Step(ev.OrderPlaced, order_ends), undone])
-mesh.flow("hold", entry=ev.SeatHeld, ends=hold_ends, steps=[Step(ev.SeatHeld, hold_ends)])
+service.flow("order", entry=ev.OrderPlaced, ends=order_ends, steps=[Step(ev.OrderPlaced, order_ends), undone])
+service.flow("hold", entry=ev.SeatHeld, ends=hold_ends, steps=[Step(ev.SeatHeld, hold_ends)])
 
 if os.environ.get("PROBE_CRON"):
 
-    @mesh.cron("* * * * * *")
+    @service.cron("* * * * * *")
     def tick(effects: Effects[ev.ClockTicked], due: datetime) -> None:
         effects.publish(ev.ClockTicked(id=str(int(due.timestamp()))))
 
-    mesh.flow("tick", entry=ev.ClockTicked, ends=[ev.ClockTicked])
+    service.flow("tick", entry=ev.ClockTicked, ends=[ev.ClockTicked])
 
 if __name__ == "__main__":
-    mesh.main(rows.application(mesh))
+    service.main(rows.application(service))

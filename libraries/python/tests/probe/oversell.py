@@ -30,17 +30,17 @@ class Charged(Order, service="probe", end=True):
     receipt: int
 
 
-mesh = Service("probe", Psycopg(), schema="tests/probe/incidents.sql")
-mesh.capture("stock", keys={"sku": "sku"}, as_found=True)
-mesh.capture("till", keys={"name": "till"}, as_found=True)
+service = Service("probe", Psycopg(), schema="tests/probe/incidents.sql")
+service.capture("stock", keys={"sku": "sku"}, as_found=True)
+service.capture("till", keys={"name": "till"}, as_found=True)
 
 
-@mesh.operation("POST /orders/{id}/{sku}")
+@service.operation("POST /orders/{id}/{sku}")
 def place(tx: Tx[Placed], id: str, sku: str) -> None:
     tx.publish(Placed(id=id, sku=sku))
 
 
-@mesh.subscriber(batch=1)
+@service.subscriber(batch=1)
 def reserve(tx: Tx[Reserved | SoldOut], order: Placed) -> None:
     if tx.db.execute("select 1 from stock where sku = %s and items > 0", [order.sku]).fetchone():
         tx.db.execute("update stock set items = items - 1 where sku = %s", [order.sku])
@@ -49,11 +49,11 @@ def reserve(tx: Tx[Reserved | SoldOut], order: Placed) -> None:
         tx.publish(SoldOut(id=order.id))
 
 
-@mesh.subscriber(batch=16)
+@service.subscriber(batch=16)
 def charge(tx: Tx[Charged], order: Reserved) -> None:
     [(receipt,)] = tx.db.execute("update till set sales = sales + 1 where name = %s returning sales", [order.till])
     tx.publish(Charged(id=order.id, receipt=receipt))
 
 
 if __name__ == "__main__":
-    mesh.main()
+    service.main()

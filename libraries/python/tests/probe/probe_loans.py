@@ -37,18 +37,18 @@ class Score(BaseModel):
     score: int
 
 
-def declare(mesh: Service[Any], rows: Any) -> None:
+def declare(service: Service[Any], rows: Any) -> None:
     def refuse_until_fixed(db: Any, loan: LoanAsked | LoanScored, at: str) -> None:
         if loan.how == at and rows.find(db, "fixed", loan.id) is None:
             raise Reject("the probe refuses")
 
-    @mesh.operation("POST /loans", batch=64)
+    @service.operation("POST /loans", batch=64)
     def ask_loan(tx: Tx[Any, LoanAsked], asked: LoanAsked) -> Reply:
         rows.add(tx.db, "loan", asked.id, asked.how)
         tx.publish(asked)
         return Reply.accepted({"ticket": tx.derive_id("ticket")})
 
-    @mesh.redo(ask_loan)
+    @service.redo(ask_loan)
     def ask_again(tx: Tx[Any, LoanAsked], asked: LoanAsked) -> Reply:
         return ask_loan(tx, LoanAsked(id=asked.id, how="drifted") if asked.how == "drift" else asked)
 
@@ -64,19 +64,19 @@ def declare(mesh: Service[Any], rows: Any) -> None:
         tx.publish(LoanScored(id=asked.id, how=gave_up.error))
         refuse_until_fixed(tx.db, asked, "outage-and-bug")
 
-    @mesh.call(record=record_score, give_up=skip_score, rate_limit="100/s")
+    @service.call(record=record_score, give_up=skip_score, rate_limit="100/s")
     def score_loan(call: Call, asked: LoanAsked) -> Score:
         if asked.how.startswith("outage"):
             raise Reject(f'"100%" down for {call.idempotency_key}')
         return Score(score=7)
 
-    @mesh.operation("POST /signatures", only_publishes=True, batch=64)
+    @service.operation("POST /signatures", only_publishes=True, batch=64)
     def sign_loan(tx: Tx[Any, LoanSigned], signed: LoanSigned) -> Reply:
         tx.continue_flow(signed.loan)
         tx.publish(signed)
         return Reply.accepted({"id": signed.id})
 
-    @mesh.saga
+    @service.saga
     class Loan(Saga):
         id: str = ""
         is_signed: bool = False
@@ -98,4 +98,4 @@ def declare(mesh: Service[Any], rows: Any) -> None:
             rows.add(tx.db, "signed", self.id, "")
             tx.publish(LoanGranted(id=self.id))
 
-    mesh.flow("loan", entry=LoanAsked, ends=[LoanGranted])
+    service.flow("loan", entry=LoanAsked, ends=[LoanGranted])

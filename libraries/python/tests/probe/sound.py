@@ -64,55 +64,55 @@ class SoldOut(Flow, service="probe", failure=True, end=True):
     """None is left."""
 
 
-mesh = Service("probe", Psycopg(), schema="tests/probe/incidents.sql")
-mesh.capture("stock", keys={"sku": "sku"}, as_found=True)
+service = Service("probe", Psycopg(), schema="tests/probe/incidents.sql")
+service.capture("stock", keys={"sku": "sku"}, as_found=True)
 
 
-@mesh.operation("POST /rides/{id}")
+@service.operation("POST /rides/{id}")
 def hire(tx: Tx[Hired], id: str) -> None:
     tx.publish(Hired(id=id))
 
 
-@mesh.subscriber()
+@service.subscriber()
 def take(tx: Tx[Taken | NoBike], ride: Hired) -> None:
     free = "select id from bike where rider is null order by id limit 1 for update skip locked"
     taken = tx.db.execute(f"update bike set rider = %s, rides = rides + 1 where id = ({free})", [ride.id]).rowcount
     tx.publish((Taken if taken else NoBike)(id=ride.id))
 
 
-@mesh.subscriber()
+@service.subscriber()
 def give_back(tx: Tx[Returned], ride: Taken) -> None:
     tx.db.execute("update bike set rider = null where rider = %s", [ride.id])
     tx.publish(Returned(id=ride.id))
 
 
-@mesh.operation("POST /permits/{id}")
+@service.operation("POST /permits/{id}")
 def apply(tx: Tx[Applied | WaitOver], id: str) -> None:
     tx.publish(Applied(id=id))
     tx.schedule(WaitOver(id=id), timedelta(milliseconds=100))
 
 
-@mesh.subscriber()
+@service.subscriber()
 def ask(tx: Tx[CheckAsked], application: WaitOver) -> None:
     tx.publish(CheckAsked(id=application.id))
 
 
-@mesh.subscriber()
+@service.subscriber()
 def decide(tx: Tx[Accepted | Denied], application: CheckAsked) -> None:
     tx.publish((Accepted if tx.db.execute("select from permit").rowcount else Denied)(id=application.id))
 
 
-@mesh.operation("POST /permits/{id}/pickup")
+@service.operation("POST /permits/{id}/pickup")
 def pick_up(tx: Tx[PickedUp], id: str) -> None:
     tx.publish(PickedUp(id=id))
 
 
-@mesh.operation("POST /orders/{id}/{sku}")
+@service.operation("POST /orders/{id}/{sku}")
 def place(tx: Tx[Placed], id: str, sku: str) -> None:
     tx.publish(Placed(id=id, sku=sku))
 
 
-@mesh.subscriber()
+@service.subscriber()
 def confirm(tx: Tx[Confirmed | SoldOut], order: Placed) -> None:
     [(items,)] = tx.db.execute("select items from stock where sku = %s for update", [order.sku])
     tx.db.execute("update stock set items = items - 1 where sku = %s and items > 0", [order.sku])
@@ -120,4 +120,4 @@ def confirm(tx: Tx[Confirmed | SoldOut], order: Placed) -> None:
 
 
 if __name__ == "__main__":
-    mesh.main()
+    service.main()

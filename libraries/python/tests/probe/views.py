@@ -65,11 +65,11 @@ class ClaimAudited(Event, service="probe", key="id", end=True):
     id: int
 
 
-mesh = Service("probe", Django())
-claims = mesh.publisher("file-claim", ClaimFiled, recorded=True, personal=["phone"], secret=["pin"])
-audit = mesh.publisher("audit", ClaimAudited)
-mesh.capture("probe_rate", keys={"region": "region"}, personal=["agent"])
-mesh.flow("claim", entry=ClaimFiled, ends=[ClaimAudited])
+service = Service("probe", Django())
+claims = service.publisher("file-claim", ClaimFiled, recorded=True, personal=["phone"], secret=["pin"])
+audit = service.publisher("audit", ClaimAudited)
+service.capture("probe_rate", keys={"region": "region"}, personal=["agent"])
+service.flow("claim", entry=ClaimFiled, ends=[ClaimAudited])
 
 
 def log_in(request: HttpRequest) -> HttpResponse:
@@ -99,4 +99,4 @@ if __name__ == "__main__" and sys.argv[1:] == ["migrate"]:
         for model in tables:
             editor.create_model(model)
 elif __name__ == "__main__":
-    mesh.main(get_asgi_application())
+    service.main(get_asgi_application())

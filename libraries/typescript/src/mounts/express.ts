@@ -10,7 +10,7 @@ export type { MountOptions };
 
 /**
  * Serves the operations and the sidecar's requests below `/mesh/`, and passes on all other requests:
- * `app.use(middleware(mesh))`. Your JSON body parser may come before or after it.
+ * `app.use(middleware(service))`. Your JSON body parser may come before or after it.
  *
  * To authenticate the operations, mount `{ only: "sidecar" }`, then your authentication, and then `{ only: "operations"
  * }`.

@@ -35,7 +35,7 @@ function operationHandler<Db>(registry: Registry<Db>, operation: Operation<Db>) 
 }
 
 /**
- * Serves the service's operations and the sidecar's requests: `app.register(plugin(mesh))`. Your hooks apply.
+ * Serves the service's operations and the sidecar's requests: `app.register(plugin(service))`. Your hooks apply.
  *
  * Fastify's router takes parameters of up to 100 characters. The plugin also serves an operation with a longer key, but
  * your `onRequest` hooks then find the path in `params["*"]`. If your hooks read parameters, set `routerOptions: {

@@ -31,14 +31,14 @@ const newest = processWide<{ providers?: ModuleRef }>("nest", {});
 export function inject<Provider>(token: Type<Provider> | Abstract<Provider> | string | symbol): Provider {
   if (!newest.providers) {
     throw new Error(
-      "inject() has no Nest application: import MeshModule.forRoot(mesh), begin with `start`, and call it in a handler",
+      "inject() has no Nest application: import MeshModule.forRoot(service), begin with `start`, and call it in a handler",
     );
   }
   return newest.providers.get(token, { strict: false });
 }
 
 /**
- * Takes the place of `app.listen` and `mesh.main`. `create` returns your configured application. It is not called to
+ * Takes the place of `app.listen` and `service.main`. `create` returns your configured application. It is not called to
  * describe the service, which therefore needs no database.
  */
 export async function start<Db>(service: Service<Db>, create: () => Promise<INestApplication>): Promise<void> {

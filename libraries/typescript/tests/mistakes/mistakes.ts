@@ -3,13 +3,14 @@
 import { z } from "zod";
 
 import { postgres } from "../../src/adapters/pg.ts";
-import { event, join, service, type Effects } from "../../src/index.ts";
+import * as sagamesh from "../../src/index.ts";
+import { event, join, type Effects } from "../../src/index.ts";
 
 const id = z.object({ id: z.string() });
 const Booked = event("shop.booked", id, { key: "id" });
 const Refused = event("shop.refused", id, { key: "id" });
 const Sized = event("shop.sized", id.extend({ size: z.int(), note: z.string().optional() }), { key: "id" });
-const mesh = service("shop", { db: postgres });
+const service = sagamesh.service("shop", { db: postgres });
 
 event("shop.a", Sized.schema, { key: "note" }); // error: '"note"' is not assignable
 event("shop.booked", Sized.schema, { key: "id", major: 2 }).from(Booked, { upcast: (old) => old }); // error: 'size' is missing
@@ -18,7 +19,7 @@ function decide(effects: Effects<typeof Booked | typeof Refused>, isFree: boolea
   effects.publish(isFree ? Booked : Refused, { id: "k" });
 }
 
-mesh.subscriber("a", Booked, { publishes: [Booked, Sized] }, async (tx, booked) => {
+service.subscriber("a", Booked, { publishes: [Booked, Sized] }, async (tx, booked) => {
   await tx.db.query("select 1");
   tx.publish(Refused, booked); // error: add shop.refused to the option publishes
   tx.publish(booked.id ? Booked : Refused, booked); // error: '"add shop.refused to the option publishes"'
@@ -27,12 +28,12 @@ mesh.subscriber("a", Booked, { publishes: [Booked, Sized] }, async (tx, booked) 
   decide(tx, true); // error: is not assignable
   return booked.size; // error: 'size' does not exist
 });
-mesh.subscriber("b", Booked, { publishes: [Booked, Refused, Sized] }, (tx) => decide(tx, true));
-mesh.subscriber("c", Booked, {}, (tx, booked) => tx.publish(Booked, booked)); // error: add shop.booked to the option publishes
-mesh.operation("POST /a/{id}", id, {}, (_tx, _body, path) => path.id + path.other); // error: 'other' does not exist
-mesh.operation("POST /b/{n}", id, { path: z.object({ n: z.coerce.number() }) }, (_tx, _body, { n }) => n.toFixed());
+service.subscriber("b", Booked, { publishes: [Booked, Refused, Sized] }, (tx) => decide(tx, true));
+service.subscriber("c", Booked, {}, (tx, booked) => tx.publish(Booked, booked)); // error: add shop.booked to the option publishes
+service.operation("POST /a/{id}", id, {}, (_tx, _body, path) => path.id + path.other); // error: 'other' does not exist
+service.operation("POST /b/{n}", id, { path: z.object({ n: z.coerce.number() }) }, (_tx, _body, { n }) => n.toFixed());
 
-const saga = mesh.saga("trip", z.object({ parts: join(["flight", "hotel"]) }));
+const saga = service.saga("trip", z.object({ parts: join(["flight", "hotel"]) }));
 saga.on(Booked, {}, ({ parts }) => void parts.done("car")); // error: '"flight" | "hotel"'
 saga.on(Refused, {}, async () => undefined); // error: Promise
 saga.on([Booked, Sized], {}, (_state, _effects, either) => void either.size); // error: 'size' does not exist
@@ -44,8 +45,8 @@ saga.onWithTx(Sized, { publishes: [Booked] }, async (state, tx, sized) => {
 });
 
 const result = z.object({ score: z.int() });
-mesh.call("d", Booked, { result }, () => ({ score: "7" }), Boolean); // error: 'string' is not assignable
-mesh.call(
+service.call("d", Booked, { result }, () => ({ score: "7" }), Boolean); // error: 'string' is not assignable
+service.call(
   "e",
   Booked,
   { result, publishes: [Booked], rateLimit: 50 }, // error: 'number' is not assignable
@@ -56,6 +57,6 @@ mesh.call(
   },
 );
 
-const booking = mesh.operation("POST /c", id, { publishes: [Booked] }, (tx, body) => tx.continueFlow(body.id));
+const booking = service.operation("POST /c", id, { publishes: [Booked] }, (tx, body) => tx.continueFlow(body.id));
 booking.redo(Refused, Boolean); // error: '"shop.refused"' is not assignable
 booking.redo(Booked, (tx, booked) => tx.publish(Booked, { id: booked.size })); // error: 'size' does not exist

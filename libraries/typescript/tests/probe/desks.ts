@@ -7,11 +7,11 @@ import { recordRequests } from "../../src/mounts/express.ts";
 import { SeatHeld } from "./events.ts";
 import type { Rows } from "./service.ts";
 
-export function desks<Db>(mesh: Service<Db>, { add, find }: Rows<Db>): express.Router {
+export function desks<Db>(service: Service<Db>, { add, find }: Rows<Db>): express.Router {
   const router = express.Router();
   if (process.env.PROBE_ROUTES !== "1") return router;
-  const publisher = mesh.publisher("hold-at-desk", [SeatHeld], { recorded: true, personal: ["guest"] });
-  mesh.capture("probe_row", { keys: { key: "desk" } });
+  const publisher = service.publisher("hold-at-desk", [SeatHeld], { recorded: true, personal: ["guest"] });
+  service.capture("probe_row", { keys: { key: "desk" } });
 
   const authenticate: express.RequestHandler = (request, response, next) => {
     const sender = caller();
@@ -19,7 +19,7 @@ export function desks<Db>(mesh: Service<Db>, { add, find }: Rows<Db>): express.R
     return sender.id === "clerk" ? next() : response.sendStatus(401);
   };
   const hold: express.RequestHandler<{ desk: string }> = async ({ params, body }, response) => {
-    const isOpen = await mesh.registry.database().transaction(async (db) => {
+    const isOpen = await service.registry.database().transaction(async (db) => {
       if ((await find(db, "desk", params.desk)) === undefined) return false;
       await add(db, "hold", body.id, body.guest);
       await publisher.within(db, (tx) => tx.publish(SeatHeld, { id: body.id }));

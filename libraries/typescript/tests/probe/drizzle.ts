@@ -29,7 +29,7 @@ const orm: Rows<ReturnType<typeof database> extends Database<infer Db> ? Db : ne
   savepoint: (db, work) => db.transaction(work),
   misquery: (db) => db.execute(sql`select ${1}::int, $2::int`),
 };
-const mesh = probe(orm);
-const own = desks(mesh, orm);
+const service = probe(orm);
+const own = desks(service, orm);
 
-await mesh.main(({ host, port }) => express().use(own, middleware(mesh), express.json()).listen(port, host));
+await service.main(({ host, port }) => express().use(own, middleware(service), express.json()).listen(port, host));

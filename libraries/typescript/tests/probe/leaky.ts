@@ -3,7 +3,8 @@
 import { z } from "zod";
 
 import { postgres } from "../../src/adapters/pg.ts";
-import { event, personal, Reject, service } from "../../src/index.ts";
+import * as sagamesh from "../../src/index.ts";
+import { event, personal, Reject } from "../../src/index.ts";
 
 const { SMS_KEY, SMS_URL } = process.env;
 
@@ -14,24 +15,24 @@ const abandoned = z.object({ id: z.string(), reason: z.string() });
 const Abandoned = event("typescript.abandoned", abandoned, { key: "id", end: true });
 const Guest = z.object({ name: personal(z.string()), password: z.string() });
 
-const mesh = service("typescript", { db: postgres });
+const service = sagamesh.service("typescript", { db: postgres });
 
-mesh.operation("POST /guests", Guest, { publishes: [Booked, Invited] }, (tx, { name }) => {
+service.operation("POST /guests", Guest, { publishes: [Booked, Invited] }, (tx, { name }) => {
   tx.publish(Booked, { id: "typescript-booking", name });
   tx.publish(Invited, { id: "typescript-invitation", name });
 });
 
-mesh.operation("POST /refusals/{name}", Guest, { publishes: [] }, async (tx, { name, password }) => {
+service.operation("POST /refusals/{name}", Guest, { publishes: [] }, async (tx, { name, password }) => {
   await tx.db.query("insert into guest values ($1, $2, 9)", [name, password]).catch((cause: unknown) => {
     throw new Error(`no seat for ${name} with ${password}`, { cause });
   });
 });
 
-mesh.subscriber("seat", Booked, { attempts: 2 }, async (tx, { name }) => {
+service.subscriber("seat", Booked, { attempts: 2 }, async (tx, { name }) => {
   await tx.db.query("insert into guest values ($1, $2, 9)", [name, SMS_KEY]);
 });
 
-mesh.call(
+service.call(
   "send-text",
   Invited,
   {
@@ -45,7 +46,7 @@ mesh.call(
   },
 );
 
-mesh
+service
   .saga("invitation", z.object({ name: z.string().default("") }))
   .on(Invited, {}, (state, _, { name }) => {
     state.name = name;
@@ -54,4 +55,4 @@ mesh
     throw new Reject(`no mailbox for ${state.name}`);
   });
 
-await mesh.main();
+await service.main();

@@ -13,7 +13,7 @@ const LoanSigned = event("loan_signed", z.object({ id: z.string(), loan: z.strin
 const LoanGranted = event("loan_granted", z.object({ id: z.string() }), { key: "id", end: true });
 const LoanInsured = event("loan_insured", z.object({ id: z.string() }), { key: "id", entry: true, end: true });
 
-export function loans<Db>(mesh: Service<Db>, { add, find }: Rows<Db>): void {
+export function loans<Db>(service: Service<Db>, { add, find }: Rows<Db>): void {
   async function ask(tx: Tx<Db, typeof LoanAsked>, asked: z.output<typeof loan>) {
     await add(tx.db, "loan", asked.id, asked.how);
     tx.publish(LoanAsked, asked);
@@ -23,10 +23,10 @@ export function loans<Db>(mesh: Service<Db>, { add, find }: Rows<Db>): void {
     if (how === at && (await find(db, "fixed", id)) === undefined) throw new Reject("the probe refuses");
   }
 
-  mesh
+  service
     .operation("POST /loans", loan, { name: "ask-loan", publishes: [LoanAsked], batch: 64 }, ask)
     .redo(LoanAsked, (tx, asked) => ask(tx, asked.how === "drift" ? { ...asked, how: "drifted" } : asked));
-  mesh.call(
+  service.call(
     "score-loan",
     LoanAsked,
     {
@@ -51,12 +51,12 @@ export function loans<Db>(mesh: Service<Db>, { add, find }: Rows<Db>): void {
     },
   );
   const signing = { name: "sign-loan", publishes: [LoanSigned], onlyPublishes: true, batch: 64 };
-  mesh.operation("POST /signatures", LoanSigned.schema, signing, (tx, signed) => {
+  service.operation("POST /signatures", LoanSigned.schema, signing, (tx, signed) => {
     tx.continueFlow(signed.loan);
     tx.publish(LoanSigned, signed);
     return Reply.accepted();
   });
-  mesh
+  service
     .saga("loan", z.object({ id: z.string().default(""), is_signed: z.boolean().default(false) }), {
       endsWhen: (state) => state.is_signed,
     })
@@ -72,5 +72,5 @@ export function loans<Db>(mesh: Service<Db>, { add, find }: Rows<Db>): void {
       await add(tx.db, "signed", state.id, "");
       tx.publish(LoanGranted, { id: state.id });
     });
-  mesh.flow({ name: "loan", entry: LoanAsked, ends: [LoanGranted] });
+  service.flow({ name: "loan", entry: LoanAsked, ends: [LoanGranted] });
 }

@@ -6,7 +6,7 @@ import { postgres } from "../../src/adapters/pg.ts";
 import { middleware } from "../../src/mounts/express.ts";
 import { probe } from "./service.ts";
 
-const mesh = probe({
+const service = probe({
   connect: (url: string) => postgres(url),
   add: (db, kind, key, note) =>
     db.query("insert into probe_row (kind, key, note) values ($1, $2, $3)", [kind, key, note]),
@@ -27,4 +27,4 @@ const mesh = probe({
   misquery: (db) => db.query("select $1::int, $2::int", [1]),
 });
 
-await mesh.main(({ host, port }) => express().use(express.json(), middleware(mesh)).listen(port, host));
+await service.main(({ host, port }) => express().use(express.json(), middleware(service)).listen(port, host));

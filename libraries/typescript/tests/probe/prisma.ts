@@ -8,7 +8,7 @@ import { plugin } from "../../src/mounts/fastify.ts";
 import { PrismaClient } from "./prisma/client/client.ts";
 import { probe } from "./service.ts";
 
-const mesh = probe({
+const service = probe({
   connect: (url: string) => prisma(new PrismaClient({ adapter: new PrismaPg({ connectionString: url }) })),
   add: (db, kind, key, note) => db.probeRow.create({ data: { kind, key, note } }),
   find: async (db, kind, key) => (await db.probeRow.findFirst({ where: { kind, key } }))?.note,
@@ -17,4 +17,4 @@ const mesh = probe({
   misquery: (db) => db.$queryRawUnsafe("select $1::int, $2::int", 1),
 });
 
-await mesh.main((address) => fastify().register(plugin(mesh)).listen(address));
+await service.main((address) => fastify().register(plugin(service)).listen(address));

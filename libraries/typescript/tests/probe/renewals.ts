@@ -3,7 +3,8 @@
 import { z } from "zod";
 
 import { postgres } from "../../src/adapters/pg.ts";
-import { event, Reject, service } from "../../src/index.ts";
+import * as sagamesh from "../../src/index.ts";
+import { event, Reject } from "../../src/index.ts";
 
 const subscription = z.object({ id: z.string() });
 const renewal = subscription.extend({ round: z.int(), cents: z.int() });
@@ -12,16 +13,16 @@ const Due = event("probe.due", subscription, { key: "id", description: "A week h
 const Renewed = event("probe.renewed", renewal, { key: "id", description: "A week is paid." });
 const Stopped = event("probe.stopped", subscription, { key: "id", description: "It has ended.", end: true });
 
-const mesh = service("probe", { db: postgres, schema: "tests/probe/incidents.sql" });
-mesh.capture("subscription", { keys: { id: "id" }, asFound: true });
-mesh.capture("plan", { keys: { name: "plan" }, asFound: true });
+const service = sagamesh.service("probe", { db: postgres, schema: "tests/probe/incidents.sql" });
+service.capture("subscription", { keys: { id: "id" }, asFound: true });
+service.capture("plan", { keys: { name: "plan" }, asFound: true });
 
-mesh.operation("POST /subscriptions", subscription, { publishes: [Subscribed] }, async (tx, { id }) => {
+service.operation("POST /subscriptions", subscription, { publishes: [Subscribed] }, async (tx, { id }) => {
   await tx.db.query("insert into subscription values ($1, 'basic')", [id]);
   tx.publish(Subscribed, { id });
 });
 
-mesh
+service
   .saga("billing", z.object({ rounds: z.int().default(0) }), { endsWhen: ({ rounds }) => rounds > 52 })
   .on(Subscribed, { publishes: [Due] }, (_, effects, { id }) => effects.schedule(Due, { id }, "168h"))
   .onWithTx(Due, { publishes: [Renewed, Due, Stopped], recurring: true }, async (state, tx, { id }) => {
@@ -34,4 +35,4 @@ mesh
     tx.schedule(Due, { id }, "168h");
   });
 
-await mesh.main();
+await service.main();

@@ -3,12 +3,12 @@
 import { trace } from "@opentelemetry/api";
 import { z } from "zod";
 
+import * as sagamesh from "../../src/index.ts";
 import {
   join,
   Problem,
   Reject,
   Reply,
-  service,
   type Database,
   type Decision,
   type Effects,
@@ -34,25 +34,29 @@ export interface Rows<Db> {
 const hasBug = process.env.PROBE_BUG === "1";
 
 export function probe<Db>(rows: Rows<Db>): Service<Db> {
-  const mesh = service("probe", { db: rows.connect, schema: new URL("schema.sql", import.meta.url), batch: 64 });
-  work(mesh, rows, orders(mesh));
-  for (const declare of [parcels, holds, loans]) declare(mesh, rows);
-  for (const flow of events.flows) mesh.flow(flow);
-  mesh.publisher("import", [events.BatchRequested, events.WeighedInKilos]);
+  const service = sagamesh.service("probe", {
+    db: rows.connect,
+    schema: new URL("schema.sql", import.meta.url),
+    batch: 64,
+  });
+  work(service, rows, orders(service));
+  for (const declare of [parcels, holds, loans]) declare(service, rows);
+  for (const flow of events.flows) service.flow(flow);
+  service.publisher("import", [events.BatchRequested, events.WeighedInKilos]);
   if (process.env.PROBE_CRON === "1") {
     const { ClockTicked } = events;
-    mesh.cron("tick", "* * * * * *", { publishes: [ClockTicked] }, (effects, due) => {
+    service.cron("tick", "* * * * * *", { publishes: [ClockTicked] }, (effects, due) => {
       effects.publish(ClockTicked, { id: String(Math.floor(due.getTime() / 1000)) });
     });
-    mesh.flow({ name: "tick", entry: ClockTicked, ends: [ClockTicked] });
+    service.flow({ name: "tick", entry: ClockTicked, ends: [ClockTicked] });
   }
-  return mesh;
+  return service;
 }
 
-function work<Db>(mesh: Service<Db>, rows: Rows<Db>, order: ReturnType<typeof orders>): void {
+function work<Db>(service: Service<Db>, rows: Rows<Db>, order: ReturnType<typeof orders>): void {
   const { add, find } = rows;
   const { BatchRequested, WorkDone, WorkRequested } = events;
-  mesh.operation(
+  service.operation(
     "POST /work",
     WorkRequested.schema,
     {
@@ -89,18 +93,18 @@ function work<Db>(mesh: Service<Db>, rows: Rows<Db>, order: ReturnType<typeof or
     if (how === "savepoint") await useSavepoints(tx, rows, id);
   }
   const options = { publishes: [WorkDone], attempts: 2, backoff: "50ms" } as const;
-  mesh.subscriber("do-work", WorkRequested, { ...options, batch: 1 }, doWork);
-  mesh.subscriber("do-batch", BatchRequested, { ...options, batch: 16 }, doWork);
+  service.subscriber("do-work", WorkRequested, { ...options, batch: 1 }, doWork);
+  service.subscriber("do-batch", BatchRequested, { ...options, batch: 16 }, doWork);
 }
 
-function parcels<Db>(mesh: Service<Db>, { add, clear }: Rows<Db>): void {
+function parcels<Db>(service: Service<Db>, { add, clear }: Rows<Db>): void {
   const { ParcelWeighed } = events;
   const options = { name: "weigh-parcel", publishes: [ParcelWeighed], onlyPublishes: true };
-  mesh.operation("POST /parcels/{id}/weight", z.object({ grams: z.int() }), options, (tx, { grams }, { id }) => {
+  service.operation("POST /parcels/{id}/weight", z.object({ grams: z.int() }), options, (tx, { grams }, { id }) => {
     tx.publish(ParcelWeighed, { id, grams });
     return Reply.accepted({ id });
   });
-  mesh.subscriber(
+  service.subscriber(
     "note-weight",
     ParcelWeighed,
     { readModel: "weights", reset: ({ db }) => clear(db, "weight") },
@@ -108,10 +112,10 @@ function parcels<Db>(mesh: Service<Db>, { add, clear }: Rows<Db>): void {
   );
 }
 
-function holds<Db>(mesh: Service<Db>, { add, find }: Rows<Db>): void {
+function holds<Db>(service: Service<Db>, { add, find }: Rows<Db>): void {
   const { HoldConfirmed, HoldExpired, HoldReleased, SeatHeld } = events;
   const has = async (db: Db, kind: string, id: string) => (await find(db, kind, id)) !== undefined;
-  mesh.operation(
+  service.operation(
     "POST /holds",
     SeatHeld.schema,
     { name: "hold-seat", publishes: [SeatHeld, HoldExpired] },
@@ -122,23 +126,23 @@ function holds<Db>(mesh: Service<Db>, { add, find }: Rows<Db>): void {
       return Reply.accepted({ id });
     },
   );
-  mesh.subscriber("confirm-hold", SeatHeld, { publishes: [HoldConfirmed] }, async (tx, { id }) => {
+  service.subscriber("confirm-hold", SeatHeld, { publishes: [HoldConfirmed] }, async (tx, { id }) => {
     if (!(await has(tx.db, "hold", id))) throw new Reject(`there is no hold ${id}`);
     if (!hasBug && (await has(tx.db, "released", id))) return;
     await add(tx.db, "confirmed", id, "");
     tx.cancelScheduled(HoldExpired, id);
     tx.publish(HoldConfirmed, { id });
   });
-  mesh.subscriber("expire-hold", HoldExpired, { publishes: [HoldReleased] }, async (tx, { id }) => {
+  service.subscriber("expire-hold", HoldExpired, { publishes: [HoldReleased] }, async (tx, { id }) => {
     if (await has(tx.db, "confirmed", id)) return;
     await add(tx.db, "released", id, "");
     tx.publish(HoldReleased, { id });
   });
 }
 
-function orders<Db>(mesh: Service<Db>) {
+function orders<Db>(service: Service<Db>) {
   const { OrderCancelled, OrderCompleted, OrderExpired, OrderPlaced, PartDone, PartUndone } = events;
-  mesh.operation(
+  service.operation(
     "POST /orders",
     OrderPlaced.schema,
     { name: "place-order", publishes: [OrderPlaced], onlyPublishes: true, batch: 64 },
@@ -148,7 +152,7 @@ function orders<Db>(mesh: Service<Db>) {
     },
   );
   const finishing = { name: "finish-part", publishes: [PartDone], onlyPublishes: true };
-  mesh.operation("POST /orders/{id}/parts", z.object({ part: z.string() }), finishing, (tx, { part }, { id }) => {
+  service.operation("POST /orders/{id}/parts", z.object({ part: z.string() }), finishing, (tx, { part }, { id }) => {
     tx.publish(PartDone, { id, part });
     return Reply.accepted({ id });
   });
@@ -159,7 +163,7 @@ function orders<Db>(mesh: Service<Db>) {
     if (failed) effects.publish(OrderCancelled, { id });
     for (const part of hasBug ? [] : undo) effects.publish(PartUndone, { id, part });
   }
-  return mesh
+  return service
     .saga("order", z.object({ phone: z.string().default(""), parts: join<string>(["a", "b"]) }), {
       endsWhen: ({ parts }) => parts.hasEnded,
     })

@@ -18,7 +18,7 @@ const Row = new EntitySchema<{ id: string; kind: string; key: string; note: stri
   },
 });
 
-const mesh = probe({
+const service = probe({
   connect: (url: string) => typeorm(new DataSource({ type: "postgres", url, entities: [Row], driver: pg })),
   add: (db, kind, key, note) => db.save(Row, { kind, key, note }),
   find: async (db, kind, key) => (await db.findOneBy(Row, { kind, key }))?.note,
@@ -27,4 +27,4 @@ const mesh = probe({
   misquery: (db) => db.query("select $1::int, $2::int", [1]),
 });
 
-await mesh.main(({ host, port }) => express().use(middleware(mesh)).listen(port, host));
+await service.main(({ host, port }) => express().use(middleware(service)).listen(port, host));

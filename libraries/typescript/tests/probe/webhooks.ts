@@ -3,7 +3,8 @@
 import { z } from "zod";
 
 import { postgres } from "../../src/adapters/pg.ts";
-import { event, service } from "../../src/index.ts";
+import * as sagamesh from "../../src/index.ts";
+import { event } from "../../src/index.ts";
 
 const order = z.object({ id: z.string() });
 const Placed = event("probe.placed", order, { key: "id", description: "An order is placed.", entry: true });
@@ -13,9 +14,9 @@ const Paid = event("probe.paid", order, { key: "id", description: "It is paid.",
 const Cancelled = event("probe.cancelled", order, { key: "id", description: "It was not paid in time.", end: true });
 const Refunded = event("probe.refunded", order, { key: "id", description: "A late payment is returned." });
 
-const mesh = service("probe", { db: postgres, schema: "tests/probe/incidents.sql" });
+const service = sagamesh.service("probe", { db: postgres, schema: "tests/probe/incidents.sql" });
 
-mesh.operation("POST /orders", order, { publishes: [Placed] }, (tx, { id }) => tx.publish(Placed, { id }));
+service.operation("POST /orders", order, { publishes: [Placed] }, (tx, { id }) => tx.publish(Placed, { id }));
 
 const hanging = new Set(["slow"]);
 
@@ -29,7 +30,7 @@ async function charge(id: string): Promise<string> {
   return "requested";
 }
 
-mesh.call(
+service.call(
   "charge",
   Placed,
   { publishes: [Requested, Due, Cancelled], result: z.string(), timeout: "3s", backoff: "10ms", attempts: 30 },
@@ -41,15 +42,15 @@ mesh.call(
   },
 );
 
-mesh.operation("POST /paid", order, { publishes: [Paid, Refunded] }, async (tx, { id }) => {
+service.operation("POST /paid", order, { publishes: [Paid, Refunded] }, async (tx, { id }) => {
   tx.continueFlow(id);
   const paid = await tx.db.query("update orders set state = 'paid' where id = $1 and state = 'open'", [id]);
   if (paid.rowCount) tx.publish(Paid, { id });
 });
 
-mesh.subscriber("expire", Due, { publishes: [Cancelled] }, async (tx, { id }) => {
+service.subscriber("expire", Due, { publishes: [Cancelled] }, async (tx, { id }) => {
   const open = await tx.db.query("update orders set state = 'cancelled' where id = $1 and state = 'open'", [id]);
   if (open.rowCount) tx.publish(Cancelled, { id });
 });
 
-await mesh.main();
+await service.main();

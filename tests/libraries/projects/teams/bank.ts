@@ -1,5 +1,6 @@
 // The service of the team `bank`.
-import { event, isMain, service } from "sagamesh";
+import * as sagamesh from "sagamesh";
+import { event } from "sagamesh";
 import { postgres } from "sagamesh/pg";
 import { z } from "zod";
 
@@ -9,9 +10,9 @@ const order = z.object({ id: z.uuid().describe("The order.") });
 const Refunded = event("bank.refunded", order, { key: "id", description: "The money is returned.", undo: true });
 const Charged = event("bank.charged", order, { key: "id", description: "The money is taken.", undoneBy: Refunded });
 
-export const mesh = service("bank", { db: postgres });
+export const service = sagamesh.service("bank", { db: postgres });
 
-mesh.subscriber("charge", Placed, { publishes: [Charged] }, (tx, { id }) => tx.publish(Charged, { id }));
-mesh.subscriber("refund", ChargeUnneeded, { publishes: [Refunded] }, (tx, { id }) => tx.publish(Refunded, { id }));
+service.subscriber("charge", Placed, { publishes: [Charged] }, (tx, { id }) => tx.publish(Charged, { id }));
+service.subscriber("refund", ChargeUnneeded, { publishes: [Refunded] }, (tx, { id }) => tx.publish(Refunded, { id }));
 
-if (isMain(import.meta)) await mesh.main();
+if (sagamesh.isMain(import.meta)) await service.main();

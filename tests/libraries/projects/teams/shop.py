@@ -10,21 +10,21 @@ from sagamesh.psycopg import Psycopg, Tx
 import events as ev
 from generated.events import Charged
 
-mesh = Service("shop", Psycopg(), events=ev, schema="services/shop.sql")
+service = Service("shop", Psycopg(), events=ev, schema="services/shop.sql")
 
 
 class NewOrder(BaseModel):
     euros: int
 
 
-@mesh.operation("POST /orders")
+@service.operation("POST /orders")
 def place(tx: Tx[ev.Placed], body: NewOrder) -> None:
     order = ev.Placed(id=tx.derive_id("order"), euros=body.euros)
     tx.db.execute("insert into orders values (%s, %s)", [order.id, order.euros])
     tx.publish(order)
 
 
-@mesh.saga
+@service.saga
 class Order(Saga):
     parts: Join = Join.of("charge")
 
@@ -50,7 +50,7 @@ class Page(BaseModel):
     after: UUID | None = None
 
 
-@mesh.operation("POST /listings")
+@service.operation("POST /listings")
 def list_orders(tx: Tx[ev.PageListed | ev.Listed], body: Page) -> Page:
     page = ev.PageListed(id=tx.derive_id("page"))
     tx.continue_flow(page.id)
@@ -63,4 +63,4 @@ def list_orders(tx: Tx[ev.PageListed | ev.Listed], body: Page) -> Page:
 
 
 if __name__ == "__main__":
-    mesh.main()
+    service.main()

@@ -6,7 +6,7 @@ from sagamesh import Call, Event, Saga, Service, step
 from sagamesh.psycopg import Psycopg, Tx
 
 BUILD = os.environ["BUILD"]
-mesh = Service("ledger", Psycopg(), batch=256)
+service = Service("ledger", Psycopg(), batch=256)
 
 
 class OfOrder(Event, key="id"):
@@ -38,7 +38,7 @@ def noting(name: str, on: type[OfOrder]) -> None:
         note(tx, name, event)
 
     handle.__annotations__["event"] = on
-    mesh.subscriber(name)(handle)
+    service.subscriber(name)(handle)
 
 
 def charge(call: Call, event: Placed) -> None: ...
@@ -89,25 +89,25 @@ class WithPayment(Order, name="order"):
         self.steps += "paid "
 
 
-mesh.publisher("feed", Placed, Paid, Closed)
+service.publisher("feed", Placed, Paid, Closed)
 if BUILD == "new":
-    mesh.call("charge", record=record_charge)(charge_card)
-    mesh.saga(WithPayment)
-    mesh.subscriber()(bill)
-    mesh.subscriber()(mail)
+    service.call("charge", record=record_charge)(charge_card)
+    service.saga(WithPayment)
+    service.subscriber()(bill)
+    service.subscriber()(mail)
     noting("ship-paid", Paid)
     noting("tally", Closed)
 else:
-    mesh.call(record=record_charge)(charge_card if BUILD == "renamed" else charge)
-    mesh.saga({"renamed-saga": Purchase, "other-key": ByCustomer}.get(BUILD, Order))
+    service.call(record=record_charge)(charge_card if BUILD == "renamed" else charge)
+    service.saga({"renamed-saga": Purchase, "other-key": ByCustomer}.get(BUILD, Order))
     if BUILD == "split":
-        mesh.subscriber()(bill)
-        mesh.subscriber("mail")(mail_at_once)
+        service.subscriber()(bill)
+        service.subscriber("mail")(mail_at_once)
     else:
-        mesh.subscriber("bill")(bill_and_mail)
+        service.subscriber("bill")(bill_and_mail)
     noting("ship", Paid if BUILD == "moved" else Placed)
     noting("count", Closed)
     noting("audit", Placed)
 
 if __name__ == "__main__":
-    mesh.main()
+    service.main()

@@ -96,7 +96,7 @@ fn application() -> Application {
             rng.u8(1..)
         );
         if rng.bool() {
-            it.named_tables += &format!("mesh.capture({table:?}, keys={{'id': 'product_id'}}, as_found=True)\n");
+            it.named_tables += &format!("service.capture({table:?}, keys={{'id': 'product_id'}}, as_found=True)\n");
         }
         together.extend(WRITES.map(|(write, ..)| write.replace("{t}", &table)));
         handlers.extend(READERS.map(|(name, body)| (format!("{name}_{table}"), body.replace("{t}", &table))));

@@ -40,7 +40,7 @@ async fn an_outage_replays_with_its_dead_letter_or_its_redrive_and_missing_rows_
     assert_reports(&report, "dead", &[": the same", "dead letter (attempts_exhausted)", "parked (behind)"]);
     assert_reports(&report, "redriven", &[": the same", "probe.paid.v1"]);
     assert_reports(&report, "repriced", &[": cannot tell", "lacks the table price", "set `as_found=True`"]);
-    let line = r#"mesh.capture("offer", keys={"sku": "sku"}, as_found=True)"#;
+    let line = r#"service.capture("offer", keys={"sku": "sku"}, as_found=True)"#;
     assert_reports(&report, "offered", &[": cannot tell", "lacks the table offer", line]);
 
     // The mug's price has not changed, so the capture is complete.

@@ -19,7 +19,7 @@ const QUESTIONS: [(&str, &str, &str); 7] = [
 ];
 
 const INVOICES: &str = "create table if not exists invoice (id integer primary key, tenant text, cents integer);";
-const NAMED: &str = r#"mesh.capture("invoice", keys={"id": "product_id"}, as_found=True)"#;
+const NAMED: &str = r#"service.capture("invoice", keys={"id": "product_id"}, as_found=True)"#;
 
 const OF_SUPERUSER: [&str; 6] = [
     "create role clerk",

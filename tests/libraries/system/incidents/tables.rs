@@ -47,19 +47,19 @@ const ROWS: &str = "
 
 const NAMED: &str = r#"
 for table in ["price", "account", "entry", "plan", "invoice", "credit"]:
-    mesh.capture(table, keys={"id": "product_id"}, as_found=True)
-mesh.capture("history", as_found=True)
-mesh.capture("customer", keys={"id": "product_id"}, as_found=True, personal=["given", "family", "address", "network"])"#;
+    service.capture(table, keys={"id": "product_id"}, as_found=True)
+service.capture("history", as_found=True)
+service.capture("customer", keys={"id": "product_id"}, as_found=True, personal=["given", "family", "address", "network"])"#;
 
 /// The program reads a table as it starts. That session reports its counters only while the step of `unnamed` runs.
 const AT_THE_START: [(&str, &str); 2] = [
     (
-        "    mesh.main()",
+        "    service.main()",
         r#"    import os, sys, psycopg
     if sys.argv[-1] not in ["describe", "migrate"]:
         early = psycopg.connect(os.environ["MESH_DATABASE_URL"], autocommit=True)
         early.execute("select from setting")
-    mesh.main()"#,
+    service.main()"#,
     ),
     ("    call = ", "    question.id == 'unnamed' and early.execute('select pg_stat_force_next_flush()')\n    call = "),
 ];
@@ -84,7 +84,7 @@ async fn named_tables_load_as_they_were_found_and_what_they_lack_is_reported() {
     let report = incident.replay(4).await;
     assert!(report.contains("cannot tell for 2 of 7 flows"), "{report}");
     assert_reports(&report, "hidden", &[": cannot tell", "lacks the table credit"]);
-    let line = r#"mesh.capture("product", keys={"id": "product_id"}, as_found=True)"#;
+    let line = r#"service.capture("product", keys={"id": "product_id"}, as_found=True)"#;
     assert_reports(&report, "unnamed", &[": cannot tell", "--from probe=DUMP", line]);
     assert!(!report.contains("the table setting"), "{report}");
     let noted = project.read("flow.jsonl");

@@ -37,23 +37,23 @@ class Cancelled(OrderEvent, service="shop", failure=True, end=True): ...
 class Shipped(OrderEvent, service="shop", end=True): ...
 
 
-mesh = Service("shop", Psycopg(), schema="shop.sql")
+service = Service("shop", Psycopg(), schema="shop.sql")
 MOVE = "update orders set status = %s where id = %s and status = any(%s)"
 
 
-@mesh.operation("POST /orders/{id}")
+@service.operation("POST /orders/{id}")
 def place(tx: Tx[Placed], id: str) -> None:
     tx.publish(Placed(id=id))
 
 
-@mesh.subscriber()
+@service.subscriber()
 def open_payment(tx: Tx[Opened | Expired], event: Placed) -> None:
     tx.db.execute("insert into orders values (%s, 'open')", [event.id])
     tx.publish(Opened(id=event.id))
     tx.schedule(Expired(id=event.id), timedelta(hours=1))
 
 
-@mesh.operation("POST /orders/{id}/pay")
+@service.operation("POST /orders/{id}/pay")
 def pay(tx: Tx[Paid | GraceOver], id: str) -> None:
     if "webhook" not in BUGS and not tx.db.execute("select 1 from orders where id = %s", [id]).rowcount:
         raise Problem.conflict("not open yet")
@@ -64,19 +64,19 @@ def pay(tx: Tx[Paid | GraceOver], id: str) -> None:
             tx.cancel_scheduled(Expired, id)
 
 
-@mesh.subscriber()
+@service.subscriber()
 def expire(tx: Tx[Cancelled], event: Expired) -> None:
     if tx.db.execute(MOVE, ["cancelled", event.id, ["open", "paid"] if "deadline" in BUGS else ["open"]]).rowcount:
         tx.publish(Cancelled(id=event.id))
 
 
-@mesh.subscriber()
+@service.subscriber()
 def release(tx: Tx[Ready], event: GraceOver) -> None:
     if tx.db.execute(MOVE, ["ready", event.id, ["paid"]]).rowcount:
         tx.publish(Ready(id=event.id))
 
 
-@mesh.operation("POST /orders/{id}/ship")
+@service.operation("POST /orders/{id}/ship")
 def ship(tx: Tx[Shipped], id: str) -> None:
     if not tx.db.execute(MOVE, ["shipped", id, ["ready"]]).rowcount:
         raise Problem.conflict("not ready")
@@ -84,4 +84,4 @@ def ship(tx: Tx[Shipped], id: str) -> None:
 
 
 if __name__ == "__main__":
-    mesh.main()
+    service.main()

@@ -56,10 +56,10 @@ fn declaration(service: &Service, table: &str, keys: &[(&str, &str)]) -> (String
     let pairs = |sign: &str| Vec::from_iter(keys.iter().map(|(column, field)| format!("{column:?}{sign} {field:?}")));
     match Language::of_service(service) {
         Some(Language::Python) => {
-            (format!("mesh.capture({table:?}, keys={{{}}}, as_found=True)", pairs(":").join(", ")), "as_found=True")
+            (format!("service.capture({table:?}, keys={{{}}}, as_found=True)", pairs(":").join(", ")), "as_found=True")
         }
         Some(Language::TypeScript) => (
-            format!("mesh.capture({table:?}, {{ keys: {{{}}}, asFound: true }})", pairs(":").join(", ")),
+            format!("service.capture({table:?}, {{ keys: {{{}}}, asFound: true }})", pairs(":").join(", ")),
             "asFound: true",
         ),
         None if service.subscribers.is_some() => (

@@ -15,12 +15,12 @@ const HANDLERS: &str = r#"
 from sagamesh import Event
 class Sold(Event, service="store", key="sale", entry=True, end=True):
     sale: str
-till = mesh.publisher("till", Sold)
-@mesh.operation("POST /sales/{sale}")
+till = service.publisher("till", Sold)
+@service.operation("POST /sales/{sale}")
 def sell(tx: Tx[Sold], sale: str) -> str:
     tx.publish(Sold(sale=sale))
     return sale
-@mesh.subscriber()
+@service.subscriber()
 def note(tx: Tx, event: Sold) -> None: ...
 "#;
 

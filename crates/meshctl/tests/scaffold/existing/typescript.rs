@@ -23,9 +23,9 @@ import { event } from "sagamesh";
 import { z } from "zod";
 export * from "./mesh-events";
 export const Sold = event("store.sold", z.object({ sale: z.string() }), { key: "sale", entry: true, end: true });
-export const till = mesh.publisher("till", [Sold]);
-mesh.operation("POST /sales/{sale}", z.object({}), { publishes: [Sold] }, (tx, _, { sale }) => (tx.publish(Sold, { sale }), sale));
-mesh.subscriber("note", Sold, {}, async () => {});
+export const till = service.publisher("till", [Sold]);
+service.operation("POST /sales/{sale}", z.object({}), { publishes: [Sold] }, (tx, _, { sale }) => (tx.publish(Sold, { sale }), sale));
+service.subscriber("note", Sold, {}, async () => {});
 if (require.main"#;
 
 const PUBLISHING_TEST: &str = r#"
@@ -74,7 +74,7 @@ async fn an_application_in_commonjs_that_tsc_compiles_under_npm() {
     assert!(!project.read("package.json").contains("tsx"));
 
     let mount = code_of_step(&printed, "and mount it:");
-    project.replace("src/server.ts", "//MOUNT", &format!("import {{ mesh }} from './mesh-service';\n{mount}"));
+    project.replace("src/server.ts", "//MOUNT", &format!("import {{ service }} from './mesh-service';\n{mount}"));
     project.replace("mesh.toml", r#"["node", "dist/mesh-service.js"]"#, r#"["node", "dist/server.js"]"#);
     project.replace("src/mesh-service.ts", "\nif (require.main", HANDLERS);
     sell(&project).await.shutdown().await;

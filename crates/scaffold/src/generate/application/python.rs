@@ -83,15 +83,15 @@ pub(super) fn adopt(
 
 fn with_django(name: &str, python: &[&str]) -> Service {
     let keys = [
-        command("describe", python, &["manage.py", "shell", "-c", "from mesh_service import mesh; mesh.main()"]),
+        command("describe", python, &["manage.py", "shell", "-c", "from mesh_service import service; service.main()"]),
         command("migrate", python, &["manage.py", "migrate"]),
         command("command", python, &["manage.py", "shell", "-c", "from mesh_service import serve; serve()"]),
     ];
     let steps = [
         "In your settings:\nfrom sagamesh.django import database_settings\nDATABASES = {\"default\": database_settings()}\n\
          ALLOWED_HOSTS += [\"127.0.0.1\"]",
-        "At the end of your root urls.py:\nfrom sagamesh.django import urls\nfrom mesh_service import mesh\n\
-         urlpatterns += urls(mesh)",
+        "At the end of your root urls.py:\nfrom sagamesh.django import urls\nfrom mesh_service import service\n\
+         urlpatterns += urls(service)",
         "`command` in mesh.toml serves your site with uvicorn. To keep your own server, name it there, listening on $MESH_LISTEN.",
     ];
     Service {
@@ -134,7 +134,7 @@ fn without_django(application: &Application, name: &str, python: &[&str], module
     keys += &command("command", python, &["-m", module]);
     if let Some(framework) = ["fastapi", "flask"].into_iter().find(|it| application.mentions(it)) {
         steps.push(format!(
-            "Mount the service:\nfrom sagamesh.{framework} import mount\nfrom {module} import mesh\nmount(app, mesh)"
+            "Mount the service:\nfrom sagamesh.{framework} import mount\nfrom {module} import service\nmount(app, service)"
         ));
         steps.push(SET_COMMAND.to_owned());
     } else {

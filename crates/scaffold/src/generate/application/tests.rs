@@ -87,7 +87,7 @@ fn the_service_and_its_types_are_among_the_compiled_sources() {
 fn an_application_on_nest_is_sent_to_its_guide_and_its_migrations_are_asked_for() {
     let manifest = r#"{"dependencies": {"@nestjs/core": "11", "express": "5", "typeorm": "0.3", "knex": "3"}}"#;
     let adopted = Adopted::new(&[("package.json", manifest)]);
-    for step in ["MeshModule.forRoot(mesh)", "sagamesh/typeorm; docs/guides/nest.md", "set `migrate`"] {
+    for step in ["MeshModule.forRoot(service)", "sagamesh/typeorm; docs/guides/nest.md", "set `migrate`"] {
         adopted.assert_step(step);
     }
     assert!(!adopted.steps.contains("sagamesh/express"));
@@ -113,6 +113,14 @@ fn python_and_its_migrations_are_those_that_the_repository_shows() {
         assert_eq!(adopted.steps.contains("set `migrate`"), migrate.is_none());
         assert!(!adopted.read(FILE).contains("runserver"));
     }
+}
+
+#[test]
+fn new_code_of_a_service_in_django_goes_into_the_module_that_manage_py_imports() {
+    let adopted = Adopted::new(&[("requirements.txt", "django\n"), ("manage.py", "")]);
+    let project = project::Project::load(&adopted.root).unwrap();
+    let code = crate::generate::library::Code::of(&project, "shop").unwrap().unwrap();
+    assert_eq!(code.file.file_name().unwrap(), "mesh_service.py");
 }
 
 #[test]

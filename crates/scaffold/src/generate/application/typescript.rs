@@ -130,11 +130,11 @@ impl Manifest {
 
     /// The service's file. It has no `await` at its top level, which not every `target` of the compiler allows.
     fn code(&self, service: &str) -> String {
-        let main = match self.0["type"].as_str() {
-            Some("module") => [("imports", "isMain, service"), ("is_main", "isMain(import.meta)")],
-            _ => [("imports", "service"), ("is_main", "require.main === module")],
+        let is_main = match self.0["type"].as_str() {
+            Some("module") => "sagamesh.isMain(import.meta)",
+            _ => "require.main === module",
         };
-        fill(&fill(template!("application/mesh-service.ts.in"), &main), &[("service", service)])
+        fill(template!("application/mesh-service.ts.in"), &[("service", service), ("is_main", is_main)])
     }
 
     /// Adds the steps in which the user edits code or commands.
@@ -148,12 +148,12 @@ impl Manifest {
         // An application on NestJS often lists Express or Fastify too.
         if self.has("@nestjs/core") {
             progress.leave(
-                "Import `MeshModule.forRoot(mesh)` of sagamesh/nest into your module; docs/guides/nest.md shows it.",
+                "Import `MeshModule.forRoot(service)` of sagamesh/nest into your module; docs/guides/nest.md shows it.",
             );
             progress.leave(SET_COMMAND);
         } else if let Some((framework, mount, add)) = MOUNTS.into_iter().find(|(framework, ..)| self.has(framework)) {
             progress.leave(format!(
-                "Import `mesh` from {file}, and mount it:\nimport {{ {mount} }} from \"sagamesh/{framework}\";\n{add}({mount}(mesh));"
+                "Import `service` from {file}, and mount it:\nimport {{ {mount} }} from \"sagamesh/{framework}\";\n{add}({mount}(service));"
             ));
             progress.leave(SET_COMMAND);
         } else {

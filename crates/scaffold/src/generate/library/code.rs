@@ -25,6 +25,8 @@ pub(in crate::generate) struct Code<'a> {
     pub(in crate::generate) file: PathBuf,
     /// The module of the package's own events.
     pub(super) events: PathBuf,
+    /// The name by which `file` knows the service, if it shows one.
+    pub(super) variable: Option<String>,
 }
 
 /// An event as the code refers to it.
@@ -63,7 +65,7 @@ impl<'a> Code<'a> {
     ) -> anyhow::Result<Option<Self>> {
         let service = project.service(name)?;
         let Some(words) = &service.describe else { return Ok(None) };
-        let module = words.iter().skip_while(|word| *word != "-m").nth(1);
+        let module = modules::run_by(words);
         let of_module = module.and_then(|module| modules::python_file(service, module, |file| changes.has(file)));
         let named = words.iter().map(|word| service.directory.join(word));
         let mut files = of_module.into_iter().chain(named.map(|file| source_of(service, &file).unwrap_or(file)));
@@ -82,13 +84,21 @@ impl<'a> Code<'a> {
         // An adopted application declares its events in the service's own file.
         let generated = Some(service.directory.join(events)).filter(|file| changes.has(file));
         let events = nearest.or(generated).unwrap_or_else(|| file.clone());
-        Ok(Some(Self { project, service, language, file, events }))
+        let variable = changes.text(&file).ok().and_then(|text| service_variable(&text).map(str::to_owned));
+        Ok(Some(Self { project, service, language, file, events, variable }))
+    }
+
+    pub(super) fn variable(&self) -> anyhow::Result<&str> {
+        self.variable.as_deref().ok_or_else(|| {
+            let file = self.relative(&self.file);
+            Failure::usage(format!("{file} neither constructs the service nor calls its `main`: add the code by hand"))
+        })
     }
 
     /// A file of `templates/LANGUAGE/new/`, filled in.
     pub(super) fn snippet(&self, name: &str, values: &[(&str, &str)]) -> anyhow::Result<String> {
         let text = template(self.language, &format!("new/{name}.{}.in", self.language.extension()))?;
-        Ok(fill(&fill(text, values), &[("service", &self.service.name)]))
+        Ok(fill(&fill(text, values), &[("service", &self.service.name), ("variable", self.variable()?)]))
     }
 
     /// Adds a snippet to a file, with the imports that it uses. In the service's file it goes before the call of `main`.
@@ -109,7 +119,8 @@ impl<'a> Code<'a> {
     fn inserted(&self, text: &str, code: &str) -> String {
         let lines: Vec<&str> = text.lines().collect();
         let is_statement = |line: &&str| !line.is_empty() && !line.starts_with([' ', '\t', '}', ')']);
-        let call = lines.iter().rposition(|line| line.contains("mesh.main("));
+        let main = self.variable.as_ref().map(|variable| format!("{variable}.main("));
+        let call = main.and_then(|main| lines.iter().rposition(|line| line.contains(&main)));
         let at = call.and_then(|call| lines[..=call].iter().rposition(is_statement)).unwrap_or(lines.len());
         let gap = if self.language == Language::Python { "\n\n\n" } else { "\n\n" };
         let parts = [lines[..at].join("\n"), code.to_owned(), lines[at..].join("\n")];
@@ -232,6 +243,23 @@ impl<'a> Code<'a> {
     }
 }
 
+/// The variable that a file assigns the service to at its top level, or else the one whose `main` it calls.
+fn service_variable(text: &str) -> Option<&str> {
+    text.lines().find_map(constructed).or_else(|| text.lines().rev().find_map(receiver_of_main))
+}
+
+fn constructed(line: &str) -> Option<&str> {
+    let (target, value) = line.trim_start_matches("export ").trim_start_matches("const ").split_once(" = ")?;
+    let constructor = value.split(['(', '<', '[']).next()?.trim_start_matches("sagamesh.");
+    let variable = target.split(':').next()?;
+    (["Service", "service"].contains(&constructor) && is_identifier(variable)).then_some(variable)
+}
+
+fn receiver_of_main(line: &str) -> Option<&str> {
+    let (before, _) = line.split_once(".main(")?;
+    before.rsplit([' ', '\t', '(']).next().filter(|name| is_identifier(name))
+}
+
 /// The source of a compiled file, if it is where `init` puts it: beside the generated types.
 fn source_of(service: &Service, compiled: &Path) -> Option<PathBuf> {
     let source = service.types.as_ref()?.with_file_name(compiled.file_name()?).with_extension("ts");
@@ -241,4 +269,23 @@ fn source_of(service: &Service, compiled: &Path) -> Option<PathBuf> {
 pub(super) fn is_identifier(name: &str) -> bool {
     name.starts_with(|first: char| first.is_ascii_alphabetic())
         && name.chars().all(|letter| letter.is_ascii_alphanumeric() || letter == '_')
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_service_is_found_under_any_name() {
+        for (text, variable) in [
+            ("service = Service(\n    \"a\",\n)\nother.main()", Some("service")),
+            ("mesh: Service[Any] = sagamesh.Service(\"a\", db)", Some("mesh")),
+            ("export const billing = sagamesh.service<Db>(\"a\");", Some("billing")),
+            ("const mail = mailService(\"a\");\nconst mesh = service(\"a\");", Some("mesh")),
+            ("from shop import ours\n\nif __name__ == \"__main__\":\n    ours.main(app)", Some("ours")),
+            ("def create():\n    inner = Service(\"a\", db)\ncreate().main()", None),
+        ] {
+            assert_eq!(service_variable(text), variable, "{text}");
+        }
+    }
 }

@@ -19,6 +19,12 @@ fn import_roots(service: &Service) -> Vec<PathBuf> {
     roots
 }
 
+/// The module that a command runs with `-m`, or imports first with `-c`, as a service in Django does.
+pub(super) fn run_by(words: &[String]) -> Option<&str> {
+    let after = |flag: &str| words.iter().skip_while(|word| *word != flag).nth(1).map(String::as_str);
+    after("-m").or_else(|| after("-c")?.strip_prefix("from ")?.split(' ').next())
+}
+
 /// The file that `python -m MODULE` runs, if it is in one of those folders.
 pub(super) fn python_file(service: &Service, module: &str, exists: impl Fn(&Path) -> bool) -> Option<PathBuf> {
     let path = module.replace('.', "/");

@@ -14,7 +14,7 @@ use crate::generate::{fill, template};
 use crate::sync::{sample, types};
 
 /// Names that the libraries, or the generated code, give to something else.
-const TAKEN: &str = "Effects Event Field Join Path Reply Saga Service Step Tx step timedelta";
+const TAKEN: &str = "Effects Event Field Join Path Reply Saga Service Step Tx sagamesh step timedelta";
 
 /// A string that can be a key: its type in Zod, and its type and constraint in Pydantic.
 const TEXT_KEY: (&str, &str, &str) =
@@ -32,7 +32,7 @@ impl Code<'_> {
         let key = key.or(other["x-event"]["key"].as_str()).unwrap_or("id");
         let event = self.event(changes, name, (key, &other["properties"][key]), None)?;
         if self.language == Language::TypeScript {
-            self.add(changes, &self.file, &format!("mesh.event({});", event.name()), &[event])?;
+            self.add(changes, &self.file, &format!("{}.event({});", self.variable()?, event.name()), &[event])?;
         }
         let path = self.relative(&self.events);
         changes.next =
@@ -81,7 +81,8 @@ impl Code<'_> {
     /// Refuses a name that the service's file cannot declare or import.
     pub(super) fn check_name(&self, changes: &Changes, name: &str) -> anyhow::Result<()> {
         let is_keyword = name.starts_with(char::is_lowercase) && types::attribute(name) == format!("{name}_");
-        if TAKEN.split(' ').any(|taken| taken == name) || is_keyword || ["False", "None", "True"].contains(&name) {
+        let is_taken = TAKEN.split(' ').chain(self.variable.as_deref()).any(|taken| taken == name);
+        if is_taken || is_keyword || ["False", "None", "True"].contains(&name) {
             return Err(Failure::usage(format!("`{name}` has a meaning in the generated code: choose another name")));
         }
         self.check_free(changes, &self.file, name)
@@ -115,7 +116,7 @@ impl Code<'_> {
         ];
         let used = [event.clone()];
         self.add(changes, &self.file, &self.snippet("subscriber", &values)?, &used)?;
-        self.add_test(changes, name, &self.snippet("subscriber_test", &values)?, &used, &["mesh"]);
+        self.add_test(changes, name, &self.snippet("subscriber_test", &values)?, &used, &[self.variable()?]);
         changes.next = format!("Next: write the handler in {}, and run `meshctl dev`.", self.relative(&self.file));
         Ok(())
     }

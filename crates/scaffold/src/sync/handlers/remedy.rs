@@ -96,18 +96,20 @@ fn naming(service: &Service, role: Role, name: &str) -> String {
         };
     }
     match (Language::of_service(service), role) {
-        (Some(Language::Python), Role::Subscriber) => format!("`@mesh.subscriber({name:?})` or `@mesh.call({name:?})`"),
+        (Some(Language::Python), Role::Subscriber) => {
+            format!("`@service.subscriber({name:?})` or `@service.call({name:?})`")
+        }
         (Some(Language::Python), Role::Step) => format!("`@step({name:?})`"),
         (Some(Language::Python), Role::Saga) => format!("`class ...(Saga, name={name:?})`"),
-        (Some(Language::Python), Role::Operation) => format!("`@mesh.operation(..., name={name:?})`"),
-        (Some(Language::Python), Role::Cron) => format!("`@mesh.cron(..., name={name:?})`"),
-        (Some(Language::TypeScript), Role::Cron) => format!("`mesh.cron({name:?}, ...)`"),
+        (Some(Language::Python), Role::Operation) => format!("`@service.operation(..., name={name:?})`"),
+        (Some(Language::Python), Role::Cron) => format!("`@service.cron(..., name={name:?})`"),
+        (Some(Language::TypeScript), Role::Cron) => format!("`service.cron({name:?}, ...)`"),
         (Some(Language::TypeScript), Role::Subscriber) => {
-            format!("`mesh.subscriber({name:?}, ...)` or `mesh.call({name:?}, ...)`")
+            format!("`service.subscriber({name:?}, ...)` or `service.call({name:?}, ...)`")
         }
         (Some(Language::TypeScript), Role::Step) => format!("`.on(..., {{ name: {name:?} }}, ...)`"),
-        (Some(Language::TypeScript), Role::Saga) => format!("`mesh.saga({name:?}, ...)`"),
-        (Some(Language::TypeScript), Role::Operation) => format!("`mesh.operation(..., {{ name: {name:?} }}, ...)`"),
+        (Some(Language::TypeScript), Role::Saga) => format!("`service.saga({name:?}, ...)`"),
+        (Some(Language::TypeScript), Role::Operation) => format!("`service.operation(..., {{ name: {name:?} }}, ...)`"),
         (None, Role::Subscriber) if service.describe.is_none() => format!("`[subscribers.{name}]`"),
         (None, _) => format!("declare it as `{name}`"),
     }

@@ -4,10 +4,10 @@ import { test } from "node:test";
 import { TestBed } from "sagamesh/testing";
 
 import { FlightUnneeded, TripRequested } from "./events.ts";
-import { mesh } from "./flights.ts";
+import { service } from "./flights.ts";
 
 await test("a flight of 180 seats is not overbooked, and released seats can be booked again", async (t) => {
-  const bed = await TestBed.start(mesh);
+  const bed = await TestBed.start(service);
   t.after(() => bed.stop());
   const book = async (seats: number, trip_id = randomUUID()) =>
     (await bed.deliver(TripRequested, { trip_id, traveller: "Ada", flight: "XY100", seats })).publishedNames;

@@ -4,10 +4,10 @@ import { test } from "node:test";
 import { TestBed } from "sagamesh/testing";
 
 import { HotelReleased, HotelUnneeded, TripRequested } from "./events.ts";
-import { mesh } from "./hotels.ts";
+import { service } from "./hotels.ts";
 
 await test("an unneeded room is released", async (t) => {
-  const bed = await TestBed.start(mesh);
+  const bed = await TestBed.start(service);
   t.after(() => bed.stop());
   const stays = async () => (await bed.transaction((db) => db.query("select trip_id from stay"))).rows;
 

@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { SagaTest, TestBed } from "sagamesh/testing";
 
 import { FlightBooked, FlightRefused, HotelBooked, TripRequested } from "./events.ts";
-import { mesh, trip } from "./trips.ts";
+import { service, trip } from "./trips.ts";
 
 const id = { trip_id: randomUUID() };
 const wish = { traveller: "Ada", flight: "XY100", seats: 2 };
@@ -25,7 +25,7 @@ await test("a flight that is booked after the deadline is undone", () => {
 });
 
 await test("a request that is repeated with its key begins no second trip", async (t) => {
-  const bed = await TestBed.start(mesh);
+  const bed = await TestBed.start(service);
   t.after(() => bed.stop());
   const first = await bed.request("POST /trips", wish, { "Idempotency-Key": "trip-1" });
   const second = await bed.request("POST /trips", wish, { "Idempotency-Key": "trip-1" });

@@ -1,22 +1,23 @@
-import { isMain, join, Reply, service } from "sagamesh";
+import * as sagamesh from "sagamesh";
+import { join, Reply } from "sagamesh";
 import { postgres } from "sagamesh/pg";
 import { z } from "zod";
 
 import { FlightBooked, FlightRefused, FlightUnneeded, HotelBooked, HotelRefused, HotelUnneeded } from "./events.ts";
 import { TripCancelled, TripConfirmed, TripExpired, TripRequested } from "./events.ts";
 
-export const mesh = service("trips", { db: postgres });
+export const service = sagamesh.service("trips", { db: postgres });
 
 const NewTrip = TripRequested.schema.omit({ trip_id: true });
 
-mesh.operation("POST /trips", NewTrip, { publishes: [TripRequested] }, (tx, body) => {
+service.operation("POST /trips", NewTrip, { publishes: [TripRequested] }, (tx, body) => {
   const trip = { ...body, trip_id: tx.deriveId("trip") };
   tx.publish(TripRequested, trip);
   return Reply.accepted(trip);
 });
 
 /** A trip needs a flight and a hotel. If one is refused or late, the other is undone, even if it is booked later. */
-export const trip = mesh
+export const trip = service
   .saga("trip", z.object({ parts: join(["flight", "hotel"]) }), { endsWhen: ({ parts }) => parts.hasEnded })
   .on(TripRequested, { publishes: [TripExpired] }, (_, effects, event) => effects.schedule(TripExpired, event, "15m"))
   .on(FlightBooked, { publishes: [TripConfirmed, FlightUnneeded] }, ({ parts }, effects, event) => {
@@ -40,4 +41,4 @@ export const trip = mesh
     },
   );
 
-if (isMain(import.meta)) await mesh.main();
+if (sagamesh.isMain(import.meta)) await service.main();

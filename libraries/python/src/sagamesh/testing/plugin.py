@@ -25,10 +25,10 @@ def mesh_database(pytestconfig: pytest.Config) -> Iterator[Callable[[str], str]]
 
 @pytest.fixture
 def start_bed(mesh_database: Callable[[str], str], request: pytest.FixtureRequest) -> Iterator[StartBed]:
-    """Puts a service on a fresh database until the test ends: `bed = start_bed(mesh)`.
+    """Puts a service on a fresh database until the test ends: `bed = start_bed(service)`.
 
-    Your `sessionmaker`, Django's models and `mesh.read_saga` use that database too. Under pytest-django, the test needs
-    no mark `django_db`.
+    Your `sessionmaker`, Django's models and `service.read_saga` use that database too. Under pytest-django, the test
+    needs no mark `django_db`.
     """
     with ExitStack() as beds:
         beds.enter_context(_allowed_by_pytest_django(request))

@@ -10,10 +10,10 @@ class Ordered(Event, service="shop", key="name"):
     name: str
 
 
-mesh = Service("shop", Django())
+service = Service("shop", Django())
 
 
-@mesh.operation("POST /orders")
+@service.operation("POST /orders")
 def order(tx: Tx[Ordered], ordered: Ordered) -> None:
     # A model of Django's own saves this application a migration.
     apps.get_model("auth.Group").objects.create(name=ordered.name)
@@ -23,6 +23,6 @@ def order(tx: Tx[Ordered], ordered: Ordered) -> None:
 if __name__ == "__main__":
     os.environ.setdefault("DJANGO_SETTINGS_MODULE", "settings")
     django.setup()
-    mesh.main()
+    service.main()
 else:
-    urlpatterns = urls(mesh)
+    urlpatterns = urls(service)
