@@ -10,7 +10,8 @@ from sagamesh.psycopg import Psycopg, Tx
 import events as ev
 from lean import HAS_BATCH, HAS_STEPS, statement
 
-PLACE, CONFIRM = statement("place"), statement("confirm")
+PLACE = statement("place")
+CONFIRM = statement("confirm")
 
 service = Service("orders", Psycopg(), events=ev)
 
@@ -30,7 +31,8 @@ class NewOrder(BaseModel):
 @service.operation("POST /orders", batch=128 if HAS_BATCH else None)
 def place(tx: Tx[ev.OrderPlaced], order: NewOrder) -> Reply:
     (line,) = order.lines
-    order_id, total = tx.derive_id("order"), line.quantity * line.unit_price
+    order_id = tx.derive_id("order")
+    total = line.quantity * line.unit_price
     PLACE(tx.db, [order_id, order.customer_id, order.currency, total, Jsonb([line.model_dump()])])
     placed = ev.OrderPlaced(
         order_id=order_id, customer_id=order.customer_id, total=total, sku=line.sku, quantity=line.quantity

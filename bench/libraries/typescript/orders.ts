@@ -8,7 +8,8 @@ import { z } from "zod";
 import { OrderPaid, OrderPlaced, StockReserved } from "./events.ts";
 import { HAS_STEPS, statement } from "./lean.ts";
 
-const [PLACE, CONFIRM] = [statement("place"), statement("confirm")];
+const PLACE = statement("place");
+const CONFIRM = statement("confirm");
 
 const Line = z.object({ sku: z.string(), quantity: z.int(), unit_price: z.int() });
 const NewOrder = z.object({ customer_id: z.guid(), currency: z.string(), lines: z.tuple([Line]) });

@@ -8,7 +8,8 @@ import { isPersonal, jsonSchema, personalFields } from "./schema.ts";
 
 function describeEvent(event: AnyEvent, service: string) {
   const { key, revision = 1, description, undoneBy, ...roles } = event.options;
-  const [type, personal] = [typeOf(event, service), personalFields(event.schema)];
+  const type = typeOf(event, service);
+  const personal = personalFields(event.schema);
   if (isPersonal(event.schema.shape[key]))
     throw new TypeError(`${type}: the key \`${key}\` cannot be personal, since it is in every header`);
   const has = { ...roles, effect: undoneBy !== undefined };

@@ -165,7 +165,8 @@ async function blame<Db>(database: Database<Db>, db: Db, thrown: unknown): Promi
   const error = isUnproven ? thrown.cause : thrown;
   if (error instanceof Reject || error instanceof RetryAfter || error instanceof OutsideSandbox) return error;
   // A session knows what its connection has reported, and throws an `Outage` itself if that breaks.
-  const [session, reported] = [sessionOf(db), serverError(error)];
+  const session = sessionOf(db);
+  const reported = serverError(error);
   if (session) return reported && session.hasReported(reported) ? interpret(error) : error;
   const succeeds = (text: string) => database.query(db, text, []).then(Boolean, () => false);
   if (await succeeds("select 1 as one")) return error;

@@ -47,8 +47,10 @@ function describeSubscriber<Db>(subscriber: Subscriber<Db>) {
 
 export function describe<Db>(registry: Registry<Db>): unknown {
   const { service, publishers, flows } = registry;
-  const [subscribers, steps] = [[...registry.subscribers.values()], [...registry.steps.values()]];
-  const [operations, crons] = [[...registry.operations.values()], [...registry.crons.values()]];
+  const subscribers = [...registry.subscribers.values()];
+  const steps = [...registry.steps.values()];
+  const operations = [...registry.operations.values()];
+  const crons = [...registry.crons.values()];
   const own = ownEvents(registry);
   for (const { name, event } of [...subscribers, ...steps]) {
     if (

@@ -135,7 +135,8 @@ interface Recorder {
 /** Collects the effects of one run of a handler. The methods use no `this`, so a handler may destructure them. */
 export function recorder(emitter: Emitter, seed: string, inherited: Context = {}, causeKey?: string): Recorder {
   const { service, name, publishes } = emitter;
-  const [list, context] = [[] as Effect[], { ...inherited }];
+  const list: Effect[] = [];
+  const context = { ...inherited };
   let added: Context | undefined;
   let isFinished = false;
 

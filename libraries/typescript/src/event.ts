@@ -196,7 +196,8 @@ export interface Version {
  * redone with the keys that the stream holds.
  */
 function keyOf(event: AnyEvent, body: Record<string, unknown>, type: string, causeKey?: string): string {
-  const [field, key] = [event.options.key, String(body[event.options.key] ?? "")];
+  const field = event.options.key;
+  const key = String(body[event.options.key] ?? "");
   if (!/^[!#$&-~]{1,128}$/.test(key)) throw new BadKey(type, field);
   if (key === causeKey || key === lowerUuid(key)) return key;
   const formats = partsOf(event.schema.shape[field]).flatMap((part) => formatsOf(part.type));

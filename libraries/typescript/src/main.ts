@@ -153,7 +153,8 @@ export function isDescribing(): boolean {
 }
 
 export async function main<Db>(registry: Registry<Db>, listen?: (address: Address) => unknown): Promise<void> {
-  const [command, file] = [process.argv[2], process.env.MESH_DESCRIPTION];
+  const command = process.argv[2];
+  const file = process.env.MESH_DESCRIPTION;
   if (isDescribing()) {
     await exitOutsideSandbox(registry);
     const text = `${JSON.stringify(describe(registry), null, 2)}\n`;

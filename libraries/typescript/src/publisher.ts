@@ -31,7 +31,8 @@ export function declarePublisher<Db, Declared extends AnyEvent>(
 ): Publisher<Db, Declared> & Redoable<Db, Declared> {
   const within: Publisher<Db, AnyEvent>["within"] = async (db, work, given = {}) =>
     traced("request", name, {}, async (traceparent) => {
-      const [database, incoming] = [registry.database(), Incoming.current()];
+      const database = registry.database();
+      const incoming = Incoming.current();
       const own = incoming?.take(name, options) ? incoming : undefined;
       const { rerun, context = given } = own?.rerun ?? {};
       let hasPublished = false;

@@ -174,7 +174,8 @@ export class Registry<Db> {
     run: unknown,
     ...consumed: AnyEvent[]
   ): Emitter {
-    const [what, publishes] = [`the ${kind} ${name}`, options?.publishes ?? []];
+    const what = `the ${kind} ${name}`;
+    const publishes = options?.publishes ?? [];
     if (typeof run !== "function") throw new TypeError(`${what} needs options, at least {}, and then a function`);
     checkEvents(consumed, what);
     this.checkOwn(publishes, what);

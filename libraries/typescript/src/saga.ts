@@ -32,7 +32,8 @@ export class Saga<State, Db = unknown> {
 
   /** @internal */
   constructor(registry: Registry<unknown>, name: string, schema: z.ZodType<State>, options: SagaOptions<State>) {
-    const [initial, version] = [schema.safeParse({}), options.version ?? 1];
+    const initial = schema.safeParse({});
+    const version = options.version ?? 1;
     if (!initial.success) {
       const remedy = "give each field a .default() or make it .optional(), since any step can be the first";
       throw new TypeError(`the saga ${name} has no initial state: ${remedy} (${explain(initial.error)})`);

@@ -19,7 +19,8 @@ export class Altered extends Reject {
 
   constructor(what: string, path: Path, detail: string) {
     super();
-    [this.field, this.detail] = [fieldAt(path), detail];
+    this.field = fieldAt(path);
+    this.detail = detail;
     this.message = `${what}${this.field && `: \`${this.field}\``} ${detail}`;
   }
 }

@@ -73,7 +73,8 @@ impl Databases {
 
     pub async fn run(&self, step: Step, order: &Order) -> anyhow::Result<()> {
         let Order { order_id, customer_id, currency, lines: lines @ [Line { sku, quantity, unit_price }] } = order;
-        let (total, lines) = (&(quantity * unit_price), &Json(lines));
+        let total = &(quantity * unit_price);
+        let lines = &Json(lines);
         let (pool, text, values): (_, _, &[&(dyn ToSql + Sync)]) = match step {
             Step::Place => (
                 &self.orders,

@@ -25,7 +25,8 @@ class PasswordFile:
     """The parameter `password_file` of a URL. A driver turns it into text for each connection, which reads the file."""
 
     def __init__(self, path: str) -> None:
-        self.path, self._latest = path, ""
+        self.path = path
+        self._latest = ""
 
     def __str__(self) -> str:
         # While its writer has removed or emptied the file, the previous password stays.
@@ -99,7 +100,8 @@ def with_defaults(parameters: Mapping[str, Any]) -> dict[str, Any]:
 
 def system_authorities(parameters: Mapping[str, Any]) -> dict[str, str]:
     """The parameters that verify the server by the system's authorities, if it is to be verified without a CA file."""
-    named, mode = _setting(parameters, "sslrootcert"), _setting(parameters, "sslmode")
+    named = _setting(parameters, "sslrootcert")
+    mode = _setting(parameters, "sslmode")
     has_file = bool(named) or os.path.isfile(os.path.expanduser("~/.postgresql/root.crt"))
     is_wanted = named == "system" or (mode.startswith("verify") and not has_file)
     if not is_wanted or mode == "disable":

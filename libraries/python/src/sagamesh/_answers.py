@@ -20,12 +20,14 @@ from ._tracing import continued
 
 async def call(subscriber: Subscriber, cloud_event: dict[str, Any], idempotency_key: str, attempt: Attempt) -> Response:
     outside: Call[Any] = Call(subscriber, UUID(idempotency_key), Envelope(cloud_event))
-    outside._attempt, event = attempt, event_of(subscriber, cloud_event)
+    outside._attempt = attempt
+    event = event_of(subscriber, cloud_event)
     # An attempt that has ended while it waited for its thread must not start: the call may have given up by now.
     attempt.seconds_left()
     with continued(cloud_event):
         returned = await invoke(subscriber.function, outside, event)
-    effects, record = outside._end(), subscriber.record
+    effects = outside._end()
+    record = subscriber.record
     if record is None:
         return Response.json({"effects": effects})
     if effects:

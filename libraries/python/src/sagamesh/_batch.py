@@ -49,7 +49,9 @@ class Batch:
     """One transaction of `handler`. Any error rolls all of it back."""
 
     def __init__(self, database: Database[Any], handler: Batchable, members: Sequence[Member]) -> None:
-        self._database, self._handler, self._members = database, handler, members
+        self._database = database
+        self._handler = handler
+        self._members = members
         self._screen = Screen()
         self.handled: list[Handled | None] = []
         """In order, with `None` for an unclaimed one. Those for which no time was left are missing."""
@@ -72,7 +74,8 @@ class Batch:
 
     async def _run_in(self, db: Any, claim: str, claimed: str, within_seconds: float) -> None:
         database = self._database
-        began, watch = time.perf_counter(), current_watch.get()
+        began = time.perf_counter()
+        watch = current_watch.get()
         assert watch, "only the library's adapters share, and they watch each transaction"
         watch.is_shared = True
         claims = await call(database, db, claim, claimed)
@@ -128,7 +131,8 @@ def members_of(works: Sequence[Work], scope: Scope | None) -> Iterator[list[Memb
     with ExitStack() as scopes:
         members = []
         for work in works:
-            variables, own = copy_context(), ExitStack()
+            variables = copy_context()
+            own = ExitStack()
             variables.run(own.enter_context, scope())
             scopes.callback(variables.run, own.close)
             members.append(Member(work, variables))

@@ -29,7 +29,8 @@ class Batcher(Generic[M]):
     """The waiting requests of one operation on one event loop. `share` runs a batch, and returns its measurements."""
 
     def __init__(self, most: int, share: Callable[[Sequence[M]], Awaitable[list[float] | None]]) -> None:
-        self._sharing, self._share = Sharing(most), share
+        self._sharing = Sharing(most)
+        self._share = share
         self._waiting: dict[WaitingRequest, M] = {}
         # The loop keeps only weak references to its tasks.
         self._tasks: set[asyncio.Task[None]] = set()

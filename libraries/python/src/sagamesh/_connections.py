@@ -66,7 +66,9 @@ async def lending(db: Any, lease: Lease) -> AsyncIterator[Any]:
     """A second object with the state of `db`. Its cursors and blocks refer to it, so they all end with the lease."""
     prepare(db)
     view: Any = object.__new__(_lent(db.__class__))
-    view.__dict__, view._lease, view._watch = vars(db), lease, current_watch.get()
+    view.__dict__ = vars(db)
+    view._lease = lease
+    view._watch = current_watch.get()
     blocks = len(vars(db)[_BLOCKS])
 
     def take_back() -> bool:
@@ -258,7 +260,9 @@ def _counted(db: Any) -> Iterator[None]:
 
 @contextmanager
 def _savepoint(db: Any, block: Any) -> Iterator[None]:
-    followers, name, is_kept = list(getattr(db, _FOLLOWERS)), block.savepoint_name, False
+    followers = list(getattr(db, _FOLLOWERS))
+    name = block.savepoint_name
+    is_kept = False
     for it in followers:
         it.apply(("savepoint", name))
     try:

@@ -50,7 +50,8 @@ def event_schema(event: type[Event]) -> dict[str, Any]:
 
 
 def describe_event(event: type[Event]) -> dict[str, Any]:
-    declared, schema = info(event), event_schema(event)
+    declared = info(event)
+    schema = event_schema(event)
     former_schema = event.model_json_schema(mode="serialization")
     sample, problems = try_type(adapter_of(event), to_body)
     return present(

@@ -132,9 +132,11 @@ def in_context(variables: contextvars.Context, coroutine: Coroutine[Any, Any, T]
             result: T = end.value
             return result
         try:
-            resume, value = coroutine.send, (yield awaited)
+            resume = coroutine.send
+            value = yield awaited
         except BaseException as error:
-            resume, value = coroutine.throw, error
+            resume = coroutine.throw
+            value = error
 
 
 async def run(work: Coroutine[Any, Any, T], *, is_async: bool, in_thread: InThread = workers.run) -> T:

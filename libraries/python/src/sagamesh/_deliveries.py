@@ -95,7 +95,8 @@ async def _transact(database: Database[Any], ticket: str, work: Work, *, is_step
             began = time.perf_counter()
             result = await work(db, UUID(claim["seed"]), locked)
             seconds = time.perf_counter() - began
-            effects, saga = json.dumps({"effects": [result["effects"]]}), result.get("saga")
+            effects = json.dumps({"effects": [result["effects"]]})
+            saga = result.get("saga")
             if saga and "saga" in claim:
                 await call(database, db, "apply_step", effects, json.dumps(saga))
             elif not (applied := await call(database, db, "apply", effects))["commit"]:

@@ -70,7 +70,9 @@ class Effects(Generic[Publishes]):
     def __init__(
         self, emitter: Emitter, seed: UUID, envelope: Envelope | None = None, context: Mapping[str, str] | None = None
     ) -> None:
-        self._emitter, self._seed, self._envelope = emitter, seed, envelope
+        self._emitter = emitter
+        self._seed = seed
+        self._envelope = envelope
         attributes = envelope.attributes if envelope else {}
         self._inherited = {name[3:]: str(it) for name, it in attributes.items() if name.startswith("ctx")}
         self._inherited.update(context or {})
@@ -122,7 +124,8 @@ class Effects(Generic[Publishes]):
         """Publishes `event` after a delay, such as `"15m"`, or at a time that has a time zone."""
         when: dict[str, Any]
         if (delay := duration_of(due)) is not None:
-            due, when = delay, {"delay_ms": max(0, -(-delay // timedelta(milliseconds=1)))}
+            due = delay
+            when = {"delay_ms": max(0, -(-delay // timedelta(milliseconds=1)))}
         elif isinstance(due, datetime) and due.utcoffset() is not None:
             when = {"due_at": due.isoformat()}
         else:

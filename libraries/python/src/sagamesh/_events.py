@@ -113,7 +113,8 @@ class Event(Model):
             offered: An operator may publish it.
         """
         super().__init_subclass__()
-        cls.__event__, cls.__event_key__ = None, key or cls.__event_key__
+        cls.__event__ = None
+        cls.__event_key__ = key or cls.__event_key__
         if service is None:
             return
         name = name or snake_case(re.sub(r"V\d+$", "", cls.__name__))

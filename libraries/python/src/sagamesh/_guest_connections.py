@@ -16,7 +16,8 @@ _SENDING = ("execute", "executemany", "stream", "copy")
 
 def admit_guests(pool: Any, database: Any) -> None:
     """Call it once for a pool of the adapter `database`. The pool's `connection()` uses these two methods."""
-    getconn, putconn = pool.getconn, pool.putconn
+    getconn = pool.getconn
+    putconn = pool.putconn
 
     def get(*arguments: Any, **named: Any) -> Any:
         if guests := guests_of(database):
@@ -60,7 +61,9 @@ def _guest_connection(guests: Guests) -> Any:
     kind: Any = type(lease.lent)
     connection: Any = object.__new__(_guest_class(kind))
     connection.__dict__ = vars(lease.lent)
-    connection._lease, connection._watch, connection._guest = lease, guests.watch, Guest(guests)
+    connection._lease = lease
+    connection._watch = guests.watch
+    connection._guest = Guest(guests)
     return connection
 
 
@@ -104,7 +107,8 @@ def _guest_class(base: Any) -> Any:
 @contextmanager
 def _savepoint(guest: Guest, block: Any) -> Iterator[None]:
     """The inside of `transaction()`, which the application may take for a whole transaction."""
-    had_begun, had_written = guest.has_begun, guest.has_written
+    had_begun = guest.has_begun
+    had_written = guest.has_written
     earlier_writes = len(guest.guests.writers)
     guest.has_begun = True
     is_kept = False

@@ -180,7 +180,8 @@ class _GuestCursor:
         self._target.close()
 
     def _send(self, method: Callable[..., Any], statement: Any, /, *arguments: Any, **named: Any) -> Any:
-        guest, guests = self._guest, self._guest.guests
+        guest = self._guest
+        guests = self._guest.guests
         sql = statement.decode(errors="replace") if isinstance(statement, bytes) else str(statement)
         guest.note(sql)
         if self.is_autocommit:

@@ -38,7 +38,9 @@ class Guests:
     """The guests of one handler."""
 
     def __init__(self, lease: Lease) -> None:
-        self.lease, self.watch, self.caller = lease, current_watch.get(), current_caller()
+        self.lease = lease
+        self.watch = current_watch.get()
+        self.caller = current_caller()
         self.present: set[Guest] = set()
         self.writers: list[Caller] = []
         """The caller of each write."""
@@ -95,7 +97,8 @@ class Guest:
     """One use of the handler's connection, from the application's checkout until its return."""
 
     def __init__(self, guests: Guests) -> None:
-        self.guests, self.caller = guests, current_caller()
+        self.guests = guests
+        self.caller = current_caller()
         self.has_begun = self.has_written = False
         """Both describe the transaction that the application believes it has."""
         guests.present.add(self)

@@ -258,7 +258,8 @@ def route_of(
     function: Callable[..., Any], route: str, others: dict[str, Any]
 ) -> tuple[str, str, list[Parameter], Parameter | None]:
     """The method, the path, the path's parameters and the body of an operation."""
-    where, parsed = function.__qualname__, _ROUTE.fullmatch(route)
+    where = function.__qualname__
+    parsed = _ROUTE.fullmatch(route)
     if not parsed or parsed[2].startswith("/mesh/"):
         raise DeclarationError(
             f"{where}: {route!r} is no route of an operation: write POST, PUT, PATCH or DELETE and a path outside "

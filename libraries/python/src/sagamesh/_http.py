@@ -72,7 +72,9 @@ class Problem(Exception):
 
     def __init__(self, status: int, detail: str, errors: Mapping[str, str] | None = None) -> None:
         super().__init__(detail)
-        self.status, self.detail, self.errors = HTTPStatus(status), detail, errors or {}
+        self.status = HTTPStatus(status)
+        self.detail = detail
+        self.errors = errors or {}
 
     @classmethod
     def bad_request(cls, detail: str) -> Self:

@@ -53,7 +53,9 @@ class Incoming:
     def __init__(self, head: Request, receive: Callable[[], Received | None]) -> None:
         self.rerun = _rerun_of(head)
         self.caller = self.rerun.caller if self.rerun else Caller()
-        self._receive, self._is_taken, self._has_ended = receive, False, False
+        self._receive = receive
+        self._is_taken = False
+        self._has_ended = False
 
     @contextmanager
     def serving(self) -> Iterator[None]:

@@ -160,7 +160,9 @@ class Join(Generic[Part]):
     def __get_pydantic_core_schema__(cls, source: Any, handler: GetCoreSchemaHandler) -> core_schema.CoreSchema:
         def load(stored: _Stored[Part]) -> Join[Part]:
             join = cls()
-            join._status, join._done, join._refused = stored["status"], set(stored["done"]), set(stored["refused"])
+            join._status = stored["status"]
+            join._done = set(stored["done"])
+            join._refused = set(stored["refused"])
             join._waiting = None if stored["waiting"] is None else set(stored["waiting"])
             return join
 

@@ -225,7 +225,8 @@ class Invocation:
         return self._input, copy_context()
 
     async def _redact(self, body: str) -> Input:
-        operation, request = self.operation, self.request
+        operation = self.operation
+        request = self.request
         record = {"mesh.path": dict(self.path), BODY: json.loads(body, parse_float=Decimal)}
         secrets = operation.secrets.redact(record)
         stored = Input(record["mesh.path"], exact_json(record[BODY]) if secrets else body, bool(secrets))
@@ -258,7 +259,8 @@ class Invocation:
         return dumps_with_raw(fields, "body", given.body)
 
     async def _commit(self, arguments: dict[str, Any], body: str) -> Any:
-        database, self._is_committing = self.service.database, False
+        database = self.service.database
+        self._is_committing = False
         given, _ = await self._prepare(body)
         request = self._claim(given)
         try:
@@ -294,7 +296,8 @@ class Invocation:
         self, arguments: dict[str, Any], given: Input, db: Any, seed: UUID, *, is_alone: bool
     ) -> tuple[Tx[Any, Any], Mapping[str, Any]]:
         """Runs the handler, and returns the reply to store."""
-        database, operation = self.service.database, self.operation
+        database = self.service.database
+        operation = self.operation
         found = None
         if operation.recorded:
             found = await find_rows(self.service, db, lambda: f"[{json.dumps(dict(given.path))},{given.body}]")
@@ -305,7 +308,9 @@ class Invocation:
         return tx, operation.secrets.reply_to_store(self._reply)
 
     async def _wait(self, key: str, seconds: float) -> Response | None:
-        deadline, interval, reads = time.monotonic() + seconds, 0.02, self.operation.outcome_reads
+        deadline = time.monotonic() + seconds
+        interval = 0.02
+        reads = self.operation.outcome_reads
         while self.operation.outcome and not self.service._is_draining:
             if reads.acquire(blocking=False):
                 try:
@@ -325,7 +330,8 @@ class Invocation:
         return None
 
     async def _outcome(self, function: Any, key: str) -> Any:
-        database, handler = self.service.database, Handler(self.operation.name, (), function)
+        database = self.service.database
+        handler = Handler(self.operation.name, (), function)
         try:
             async with transaction(database) as db, handling(database, db, handler, uuid4(), None, self.context) as tx:
                 outcome = await invoke(function, tx, key)

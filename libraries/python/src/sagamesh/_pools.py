@@ -30,7 +30,8 @@ def adopt(pool: Any, sentinel: Sentinel, *, is_async: bool) -> bool:
     """It is safe to repeat, and returns whether this was the first time."""
     if not sentinel.adopts(pool):
         return False
-    check, getconn = pool._check, pool.getconn
+    check = pool._check
+    getconn = pool.getconn
     vars(pool).setdefault(_OWN_CHECK, check)
 
     async def hold_and_check(connection: Any) -> None:
@@ -102,7 +103,8 @@ async def _drain(pool: Any) -> None:
 def use_of(pool: Any) -> tuple[int, int] | None:
     """The connections in use and the most that `pool` opens, without those that abandoned threads hold."""
     with _resizing:
-        statistics, added = pool.get_stats(), vars(pool).get(_ADDED, 0)
+        statistics = pool.get_stats()
+        added = vars(pool).get(_ADDED, 0)
     if not statistics["pool_max"]:
         return None
     used = 0 if pool.closed else statistics["pool_size"] - statistics["pool_available"] - added

@@ -49,7 +49,8 @@ class Line:
     """One connection, which opens at its first statement."""
 
     def __init__(self, connect: Connect, run: Run) -> None:
-        self._connect, self._run = connect, run
+        self._connect = connect
+        self._run = run
         self.connection: Any = None
         self.is_pooled: bool | None = None
         self._asking: asyncio.Future[Any] | None = None
@@ -94,7 +95,8 @@ class Probe:
     """Keeps one line open, so that it falls silent together with the pool's connections."""
 
     def __init__(self, connect: Connect, run: Run) -> None:
-        self._connect, self._run = connect, run
+        self._connect = connect
+        self._run = run
         self._line = Line(connect, run)
         self._was_pooled: bool | None = None
 

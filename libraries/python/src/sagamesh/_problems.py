@@ -54,7 +54,9 @@ def try_type(
 def contract_problems(annotation: Any) -> Iterator[Problem]:
     """The parts of an event's type that accept what its contract refuses."""
     for part in parts_of(annotation):
-        field, pattern, zone = ".".join(part.path), part.schema.get("pattern"), part.schema.get("tz_constraint")
+        field = ".".join(part.path)
+        pattern = part.schema.get("pattern")
+        zone = part.schema.get("tz_constraint")
         if isinstance(pattern, re.Pattern) and re.compile(pattern.pattern).flags != pattern.flags & ~re.ASCII | re.U:
             detail = "has a pattern with a flag, which a contract cannot have: spell it out, as in [a-zA-Z]"
             yield {"field": field, "detail": detail}

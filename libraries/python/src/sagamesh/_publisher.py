@@ -22,7 +22,9 @@ class Publisher(Generic[Db, Publishes]):
     """A name under which existing code publishes. `Service.publisher` makes one."""
 
     def __init__(self, service: Registry[Db], emitter: Emitter, recording: Secrets | None = None) -> None:
-        self._service, self._emitter, self._recording = service, emitter, recording
+        self._service = service
+        self._emitter = emitter
+        self._recording = recording
 
     def within(self, db: Db, *, context: Mapping[str, str] | None = None) -> "Block[Db, Publishes]":
         """A block, for `with` or `async with`, whose events join the transaction of `db`. Commit after the block.
@@ -38,7 +40,8 @@ class Block(Generic[Db, Publishes]):
     """The result of `Publisher.within`."""
 
     def __init__(self, inner: AbstractAsyncContextManager[Tx[Db, Publishes]], *, is_async: bool) -> None:
-        self._inner, self._is_async = inner, is_async
+        self._inner = inner
+        self._is_async = is_async
 
     def __enter__(self) -> Tx[Db, Publishes]:
         if self._is_async:
@@ -66,7 +69,8 @@ async def publishing(
     recording: Secrets | None = None,
 ) -> AsyncIterator[Tx[Db, Any]]:
     await refuse_other_database(db)
-    database, incoming = service.database, current.get()
+    database = service.database
+    incoming = current.get()
     own = incoming if incoming and recording and incoming.take(emitter.name) else None
     rerun = own.rerun if own else None
     context = rerun.caller.context if rerun else context

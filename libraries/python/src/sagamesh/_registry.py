@@ -33,7 +33,8 @@ class Registry(Generic[Db]):
     def __init__(self, name: str, database: Database[Db], events: ModuleType | None, batch: int | None) -> None:
         check_name(name, "the service's name")
         check_batch(batch, name)
-        self.name, self.database = name, database
+        self.name = name
+        self.database = database
         self._module = events
         self._batch = batch or BATCH_MAX
         self._emitters: dict[str, Emitter] = {}
@@ -48,7 +49,8 @@ class Registry(Generic[Db]):
         self._is_draining = False
 
     def _register(self, emitter: Emitter) -> None:
-        name, longest = emitter.name, 68 if isinstance(emitter, SagaStep) else 32
+        name = emitter.name
+        longest = 68 if isinstance(emitter, SagaStep) else 32
         if not re.fullmatch(r"[a-z0-9_-]+", name) or len(name) > longest:
             raise DeclarationError(f"{name!r}: pass a `name` of at most {longest} lower-case letters, digits, - and _")
         if name in self._emitters:
@@ -107,7 +109,8 @@ class Registry(Generic[Db]):
 
     def _requests(self, publisher: str) -> dict[str, Any]:
         """The ways in which a publisher's requests can be repeated, by a replay or after a failover."""
-        recording, redo = self._recordings.get(publisher), any(it.name == publisher for it in self._redos)
+        recording = self._recordings.get(publisher)
+        redo = any(it.name == publisher for it in self._redos)
         return present(recorded=recording and True, redo=redo or None, personal=recording and list(recording.personal))
 
     def _offered(self) -> list[type[Event]]:
@@ -164,7 +167,8 @@ def _consumer(consumer: Consumer, **fields: Any) -> dict[str, Any]:
 
 def _subscriber(it: Subscriber) -> dict[str, Any]:
     mode = "reply" if it.is_call else "claim"
-    reset, personal = True if it.reset else None, personal_fields(it.record.result.annotation) if it.record else []
+    reset = True if it.reset else None
+    personal = personal_fields(it.record.result.annotation) if it.record else []
     return _consumer(
         it,
         mode=mode,

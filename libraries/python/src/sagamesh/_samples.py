@@ -124,14 +124,16 @@ def _text_for(pattern: str) -> str:
     def letter(atom: str | None) -> str:
         return next((it for it in f"Aa1{atom} " if atom and _matches(f"^{atom}$", it)), "")
 
-    flat, count = f"({pattern})", 1
+    flat = f"({pattern})"
+    count = 1
     while count:
         flat, count = _GROUP.subn(lambda it: "" if it[1] in ("?=", "?!") else repeated(it[2], it[3], it[4]), flat)
     return _ATOM.sub(lambda it: repeated(letter(it[1]), it[2], it[3]), flat)
 
 
 def _texts(schema: Schema) -> list[Any]:
-    pattern, least = schema.get("pattern", ""), schema.get("minLength", 1)
+    pattern = schema.get("pattern", "")
+    least = schema.get("minLength", 1)
     # Pydantic has formats such as `uuid4` and `ipvanyaddress`.
     formatted = next((texts for name, texts in _FORMATS.items() if schema.get("format", "").startswith(name)), [])
     texts = [*(formatted or _TEXTS), _text_for(pattern), "x" * least]
@@ -149,7 +151,8 @@ def _numbers(schema: Schema) -> list[Any]:
 def _lists(schema: Schema) -> list[Any]:
     if "prefixItems" in schema:
         return [[it for item in schema["prefixItems"] for it in choices(item)[:1]]]
-    items, least = choices(_inner(schema, "items")), schema.get("minItems", 0)
+    items = choices(_inner(schema, "items"))
+    least = schema.get("minItems", 0)
     full = [[items[index % len(items)] for index in range(max(least, 1))]] if items else []
     return full if least else [*full, []]
 

@@ -66,7 +66,8 @@ def _split(text: str) -> tuple[list[Command], list[Command]]:
 
 
 def _command(words: list[str]) -> Command | None:
-    verb, name = words[0], words[-1]
+    verb = words[0]
+    name = words[-1]
     if len(words) > 1 and (verb in ("savepoint", "release") or (verb == "rollback" and "to" in words)):
         return verb, name[1:-1].replace('""', '"') if name.startswith('"') else name
     return None

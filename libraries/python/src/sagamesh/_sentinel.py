@@ -54,7 +54,9 @@ class Sentinel:
     """It starts with a transaction or a health check, and ends when there have been none for a while."""
 
     def __init__(self, connect: Connect, run: Run, *, is_async: bool) -> None:
-        self._connect, self._run, self._is_async = connect, run, is_async
+        self._connect = connect
+        self._run = run
+        self._is_async = is_async
         self._probe = Probe(connect, run)
         self._finding = Finding()
         self._is_suspect = False
@@ -72,7 +74,8 @@ class Sentinel:
     @asynccontextmanager
     async def watch(self) -> AsyncIterator[Watch]:
         """The block of one transaction, which includes the wait for its connection. It judges the block's error."""
-        watch, outer = Watch(time_limit.get(), is_direct=lambda: self._probe.is_direct), current_watch.get()
+        watch = Watch(time_limit.get(), is_direct=lambda: self._probe.is_direct)
+        outer = current_watch.get()
         with self._lock:
             self._watches.add(watch)
             self._need(_LINGER_SECONDS)
@@ -102,12 +105,15 @@ class Sentinel:
 
     def hold(self, connection: Any) -> None:
         """Call it with each connection that leaves the pool, before anything is sent on it."""
-        now, watch = time.monotonic(), current_watch.get()
+        now = time.monotonic()
+        watch = current_watch.get()
         with self._lock:
             if connection not in self._connections:
                 self._connections[connection] = _Seen(backend_pid(connection), now, 0.0)
             if watch and watch in self._watches and not watch.has_begun:
-                watch.connection, watch.taken_at, watch.asked_at = connection, now, now
+                watch.connection = connection
+                watch.taken_at = now
+                watch.asked_at = now
 
     def has_rested(self, connection: Any, seconds: int) -> bool:
         """Whether `connection` is not known to have answered within `seconds`."""
@@ -164,12 +170,14 @@ class Sentinel:
     def _need(self, seconds: int) -> "_Shift":
         self._needed_until = max(self._needed_until, time.monotonic() + seconds)
         if not (self._shift and self._shift.is_running()):
-            self._probe, self._finding = Probe(self._connect, self._run), Finding()
+            self._probe = Probe(self._connect, self._run)
+            self._finding = Finding()
             self._shift = _Shift(self._follow, is_async=self._is_async)
         return self._shift
 
     async def _follow(self, woken: asyncio.Event) -> None:
-        probe, timekeeper = self._probe, asyncio.create_task(self._keep_time(woken))
+        probe = self._probe
+        timekeeper = asyncio.create_task(self._keep_time(woken))
         try:
             while True:
                 woken.clear()
@@ -208,7 +216,8 @@ class Sentinel:
                 woken.set()
 
     async def _look(self, probe: Probe) -> None:
-        began, questions = time.monotonic(), self._questions.copy()
+        began = time.monotonic()
+        questions = self._questions.copy()
         stand_in = asyncio.create_task(self._stand_in(probe))
         try:
             finding = await probe.examine()
@@ -243,7 +252,8 @@ class Sentinel:
                 with self._lock:
                     is_awaited = bool(self._questions) or any(it.asked_at for it in self._watches)
                 if is_awaited and late.is_connected:
-                    began, questions = time.monotonic(), self._questions.copy()
+                    began = time.monotonic()
+                    questions = self._questions.copy()
                     with suppress(Silence):
                         if (finding := await probe.examine()) and not finding.trouble:
                             self._note(finding, began, questions)
@@ -255,7 +265,8 @@ class Sentinel:
         """Takes the result of a probe, and answers the health checks that were waiting when it `began`."""
         with self._lock:
             if finding:
-                self._finding, self._probed_at = finding, max(self._probed_at, began)
+                self._finding = finding
+                self._probed_at = max(self._probed_at, began)
             unanswered = [it for it in self._questions if it in questions]
             self._questions = [it for it in self._questions if it not in questions]
         for question in filter(Future.set_running_or_notify_cancel, unanswered):
@@ -285,7 +296,8 @@ class Sentinel:
         with self._lock:
             for watch in self._watches:
                 if watch.connection is connection:
-                    watch.is_down, watch.asked_at = True, None
+                    watch.is_down = True
+                    watch.asked_at = None
             if (seen := self._connections.get(connection)) and seen.pid and seen not in self._abandoned:
                 self._abandoned.append(seen)
         cut(connection)

@@ -168,7 +168,8 @@ class Service(Registry[Db]):
             self._check_style(record)
             self._check_style(give_up)
             publishes, others = signature(function, Call)
-            event, recorded = _one_event(function, others), None
+            event = _one_event(function, others)
+            recorded = None
             if record and publishes:
                 raise DeclarationError(f"{function.__qualname__}: write a bare `Call`, and publish in its `record`")
             if record:

@@ -22,7 +22,10 @@ class Owned:
     """A session whose transaction the library ends. `db` is that session as its handlers get it."""
 
     def __init__(self, db: object, session: Session, connection: Connection, watch: Watch) -> None:
-        self._db, self._session, self._connection, self._watch = db, session, connection, watch
+        self._db = db
+        self._session = session
+        self._connection = connection
+        self._watch = watch
         self.lease: Lease | None = None
         """The lease of the latest handler."""
         self._caller = current_caller()
@@ -30,7 +33,8 @@ class Owned:
         self._has_seen_error = self._has_sent_commit = False
 
     def begin(self) -> None:
-        session, connection = self._session, self._connection
+        session = self._session
+        connection = self._connection
         _owned[connection] = self
         event.listen(connection, "before_cursor_execute", _admit, retval=True)
         event.listen(connection, "commit", _committing)
@@ -52,7 +56,8 @@ class Owned:
 
     def close(self) -> None:
         """An error here would hide the one that has ended the transaction."""
-        session, connection = self._session, self._connection
+        session = self._session
+        connection = self._connection
         for name in self._overrides():
             vars(session).pop(name, None)
         try:

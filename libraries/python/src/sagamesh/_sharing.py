@@ -9,7 +9,8 @@ from dataclasses import dataclass
 
 # The handlers of a batch may take this many times as long as its overhead, within the limits of the budget.
 _OVERHEADS = 10
-_BUDGET_MIN, _BUDGET_MAX = 0.05, 0.5
+_BUDGET_MIN = 0.05
+_BUDGET_MAX = 0.5
 # A smaller batch is not worth the loss of concurrency.
 _SHARED_MIN = 4
 # Up to this many run alone while the handler is not measured yet, or while a transaction is overdue.
@@ -42,7 +43,8 @@ class Sharing:
     """The running transactions of one operation, and the measurements of those that have ended."""
 
     def __init__(self, most: int) -> None:
-        self._most, self._allowed = most, float(most)
+        self._most = most
+        self._allowed = float(most)
         self._handler: float | None = None
         self._overhead = 0.0
         self._contended = 0
@@ -116,12 +118,14 @@ class Sharing:
         handler = sum(others) / len(others) if others else first
         overhead = max(0.0, now - run.began_at - sum(handler_seconds))
         if self._handler is None:
-            self._handler, self._overhead = handler, overhead
+            self._handler = handler
+            self._overhead = overhead
             return
         if not others and run.is_concurrent and handler < _BUDGET_MAX:
             # A lone handler may have waited, so it only lowers the estimate, until a batch is tried again.
             handler = min(handler, self._handler * 63 / 64)
-        self._handler, self._overhead = (self._handler * 3 + handler) / 4, (self._overhead * 3 + overhead) / 4
+        self._handler = (self._handler * 3 + handler) / 4
+        self._overhead = (self._overhead * 3 + overhead) / 4
 
     def _size(self) -> int:
         budget = min(max(self._overhead * _OVERHEADS, _BUDGET_MIN), _BUDGET_MAX)

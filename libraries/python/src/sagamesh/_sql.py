@@ -49,7 +49,8 @@ def tokens(text: str) -> Iterator[str]:
     """
     position = 0
     while match := _TOKEN.search(text, position):
-        token, position = match[0], match.end()
+        token = match[0]
+        position = match.end()
         if token == "/*":
             position = _after_comment(text, position)
         elif match["word"]:

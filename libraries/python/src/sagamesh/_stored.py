@@ -25,7 +25,8 @@ class Altered(Reject):
     """A value would not read back equal."""
 
     def __init__(self, what: str, path: Path, detail: str) -> None:
-        self.field, self.detail = ".".join(map(str, path)), detail
+        self.field = ".".join(map(str, path))
+        self.detail = detail
         super().__init__(f"{what}: `{self.field}` {detail}" if path else f"{what} {detail}")
 
 

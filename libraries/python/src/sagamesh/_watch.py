@@ -28,7 +28,8 @@ class Watch:
     """One transaction, from the wait for its connection until that is returned."""
 
     def __init__(self, seconds: float | None, *, is_direct: Callable[[], bool]) -> None:
-        self.seconds, self._is_direct = seconds, is_direct
+        self.seconds = seconds
+        self._is_direct = is_direct
         self.connection: Any = None
         """The driver's connection."""
         self.taken_at = 0.0
@@ -72,7 +73,10 @@ class Watch:
                 raise NoConnection()
             if self.seconds is not None:
                 self._deadline = time.monotonic() + self.seconds
-            self.has_begun, self.is_down, self.is_refused, self.asked_at = True, False, False, None
+            self.has_begun = True
+            self.is_down = False
+            self.is_refused = False
+            self.asked_at = None
 
     def send_back(self, fault: Fault) -> None:
         """Ends a wait that has lasted too long. Not every pool takes a timeout for one caller."""
@@ -92,7 +96,10 @@ class Watch:
         with self._lock:
             if self.has_begun or self.is_repeated or not self.is_down:
                 return False
-            self.is_repeated, self._is_released, self.connection, self.asked_at = True, False, None, None
+            self.is_repeated = True
+            self._is_released = False
+            self.connection = None
+            self.asked_at = None
         return True
 
     def saw(self, error: BaseException | None = None) -> None:
@@ -142,14 +149,16 @@ class Watch:
     def release(self) -> None:
         """Call it before the connection returns to its pool, where it is no longer this transaction's to cut."""
         with self._lock:
-            self._is_released, undo, self._undo = True, self._undo, None
+            self._is_released = True
+        undo, self._undo = self._undo, None
         if undo:
             undo()
 
 
 def selection(function: str, placeholders: list[str]) -> str:
     """The statement that calls `mesh.<function>`, and sets the limits that a watched transaction needs after that."""
-    statement, watch = f"select mesh.{function}({', '.join(placeholders)})", current_watch.get()
+    statement = f"select mesh.{function}({', '.join(placeholders)})"
+    watch = current_watch.get()
     if watch is None:
         return statement
     # A delivery's claim limits its idle time itself.

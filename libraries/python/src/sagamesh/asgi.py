@@ -51,7 +51,8 @@ class RecordRequests:
         if scope["type"] != "http":
             return await self._app(scope, receive, send)
         head = Request(_headers(scope["headers"]), b"", (scope.get("client") or [None])[0])
-        segments, body = [unquote(it) for it in _path(scope).split("/")[1:]], bytearray()
+        segments = [unquote(it) for it in _path(scope).split("/")[1:]]
+        body = bytearray()
         held: list[Message] = []
 
         async def copy() -> Message:
@@ -60,7 +61,8 @@ class RecordRequests:
             return message
 
         def received() -> Received | None:
-            query, content_type = scope["query_string"].decode("latin-1"), head.headers.get("content-type", "")
+            query = scope["query_string"].decode("latin-1")
+            content_type = head.headers.get("content-type", "")
             parts = Received(scope["method"], segments, scope.get("path_params", {}), query, content_type, bytes(body))
             return parts if len(body) <= BODY_BYTES_MAX else None
 
@@ -91,7 +93,8 @@ def _path(scope: Message) -> str:
 
 
 async def read(scope: Message, receive: Receive, bytes_max: int, native: Any) -> Request:
-    body, has_more = bytearray(), True
+    body = bytearray()
+    has_more = True
     while has_more:
         message = await receive()
         if message["type"] == "http.disconnect":
@@ -118,6 +121,7 @@ async def _hang_up(receive: Receive) -> bool:
 def _headers(lines: Iterable[tuple[bytes, bytes]]) -> dict[str, str]:
     headers: dict[str, str] = {}
     for raw_name, raw_value in lines:
-        name, value = raw_name.decode("latin-1").lower(), raw_value.decode("latin-1")
+        name = raw_name.decode("latin-1").lower()
+        value = raw_value.decode("latin-1")
         headers[name] = f"{headers[name]}, {value}" if name in headers else value
     return headers

@@ -99,7 +99,8 @@ class Django(Adapter[BaseDatabaseWrapper]):
     @asynccontextmanager
     async def _watched_transaction(self, watch: Watch) -> AsyncIterator[BaseDatabaseWrapper]:
         db = connections[self.using]
-        is_outermost, committed = not db.in_atomic_block, list[bool]()
+        is_outermost = not db.in_atomic_block
+        committed = list[bool]()
         try:
             self._connect(db, watch)
             # Inside `atomic`, Django refuses a handler's `commit()` and `rollback()`.
@@ -138,7 +139,8 @@ class Django(Adapter[BaseDatabaseWrapper]):
     def redirect(self, url: str) -> Callable[[], None]:
         # The connections of all threads share these settings.
         settings = connections.settings[self.using]
-        former, own = dict(settings), connections[self.using]
+        former = dict(settings)
+        own = connections[self.using]
         settings.update(database_settings(url), CONN_MAX_AGE=0)
         # This thread's connection is set aside, since it may be in the transaction that Django opens around a test.
         connections[self.using] = connections.create_connection(self.using)

@@ -36,7 +36,8 @@ def mount(
 
     async def sidecar(request: Request) -> Response:
         async def answer(received: _http.Request) -> _http.Response:
-            kind, name = request.path_params["kind"], request.path_params["name"]
+            kind = request.path_params["kind"]
+            name = request.path_params["name"]
             host = replace(_host(app), hang_up=partial(_hang_up, request.receive))
             return await _sidecar.answer(service, kind, name, received, host)
 

@@ -107,7 +107,8 @@ class _OnPool(Adapter[Db]):
     async def _connect_apart(self) -> Any:
         self._adopt(self.pool)
         db = await _pools.connect_apart(self.pool)
-        db.row_factory, db.prepare_threshold = tuple_row, None
+        db.row_factory = tuple_row
+        db.prepare_threshold = None
         await invoke(db.set_autocommit, True)
         return db
 

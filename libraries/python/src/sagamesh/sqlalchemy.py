@@ -126,7 +126,8 @@ class _OnEngine(Adapter[Db]):
 
     def _adopt(self) -> Engine:
         """Puts the sessions' engine under the sentinel. It is safe to repeat."""
-        bind, sentinel = self.sessions.kw["bind"], self._sentinel
+        bind = self.sessions.kw["bind"]
+        sentinel = self._sentinel
         engine: Engine = bind.sync_engine if self.is_async else bind
         if sentinel.adopts(engine.pool):
             admit_guests(engine.pool, engine, self)

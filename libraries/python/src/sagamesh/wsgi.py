@@ -40,7 +40,8 @@ def application(service: Registry[Any], app: WSGIApplication | None = None) -> W
 
 def serving(service: Registry[Any], app: WSGIApplication | None, host: Host) -> WSGIApplication:
     def serve(environ: WSGIEnvironment, start_response: StartResponse) -> Iterable[bytes]:
-        method, path = environ["REQUEST_METHOD"], path_of(environ)
+        method = environ["REQUEST_METHOD"]
+        path = path_of(environ)
         has_operation = any(operation.method == method for operation, _ in matching(service, path))
         if app and not (has_operation or sidecar_route(service, method, path)):
             return app(environ, start_response)
@@ -66,7 +67,8 @@ class RecordRequests:
 
         def received() -> Received | None:
             segments = [unquote(it) for it in path_of(environ).split("/")[1:]]
-            query, content_type = environ.get("QUERY_STRING", ""), head.headers.get("content-type", "")
+            query = environ.get("QUERY_STRING", "")
+            content_type = head.headers.get("content-type", "")
             parameters = getattr(environ.get("werkzeug.request"), "view_args", None) or {}
             if body is None:
                 return None

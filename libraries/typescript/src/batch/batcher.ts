@@ -40,7 +40,9 @@ export class Batcher<Member> {
     if (this.#lingering && this.#waiting.length < this.#sharing.enough()) return;
     clearTimeout(this.#lingering);
     this.#lingering = undefined;
-    const [sharing, waiting, now] = [this.#sharing, this.#waiting, performance.now()];
+    const sharing = this.#sharing;
+    const waiting = this.#waiting;
+    const now = performance.now();
     for (let size; (size = sharing.start(waiting.length, now)) > 0;) {
       const run = sharing.began(size, now);
       this.#stopTimer();

@@ -49,7 +49,8 @@ export function sessionOf<Db>(db: Db): Session<Db> | undefined {
  * is cut off would hold its locks for ever, so this also has the server limit the idle time.
  */
 async function begin(client: Client, idleMs: number, level?: string): Promise<{ name: string; level: string }> {
-  const [setting, value] = ["'idle_in_transaction_session_timeout'", `'${Math.round(limit(idleMs))}'`];
+  const setting = "'idle_in_transaction_session_timeout'";
+  const value = `'${Math.round(limit(idleMs))}'`;
   const text = `begin${level ? ` isolation level ${level}` : ""};
                 select ${transactionName("pg_backend_pid()", "now()")} as name,
                        current_setting('transaction_isolation') as level,

@@ -26,8 +26,9 @@ const IN_FLIGHT_MS = 1000;
 const CONNECT_WITHIN_MS = 10_000;
 /** The connection for `inspect` is renewed, so that it shows what the pool's next one would meet. */
 const SPARE_KEPT_MS = 10_000;
-/** Both together stay below the time in which a health check is answered. */
-const [SPARE_WITHIN_MS, RENEWAL_WITHIN_MS] = [700, 2000];
+/** This and the next together stay below the time in which a health check is answered. */
+const SPARE_WITHIN_MS = 700;
+const RENEWAL_WITHIN_MS = 2000;
 
 /** Time is counted in ticks, so that a blocked event loop does not count as silence. */
 interface Wait {
@@ -152,7 +153,8 @@ export class Watch {
     if (this.#spare && (this.pool.ending || performance.now() > this.#spare.until)) this.#keep(undefined);
     const suspects = [];
     for (const client of this.pool._clients) {
-      const [wait, own] = [this.#countWait(client), this.#own.get(client)];
+      const wait = this.#countWait(client);
+      const own = this.#own.get(client);
       const patienceMs = own?.wasIdle ? SUSPECT_BEGIN_AFTER_MS : SUSPECT_AFTER_MS;
       if (wait && client.readyForQuery === undefined) {
         // A login has no limit in a pool without `connectionTimeoutMillis`, and would hold its place for ever.
@@ -214,7 +216,8 @@ function discard(client: Client): void {
  * query. It is also released here, because Drizzle keeps a connection for ever if `begin` fails on it.
  */
 function releaseOnError(pool: Pool): void {
-  const [guarded, inUse] = [new WeakSet<Client>(), new WeakSet<Client>()];
+  const guarded = new WeakSet<Client>();
+  const inUse = new WeakSet<Client>();
   pool.on("error", () => undefined);
   const onRelease = (_: unknown, client: Client) => inUse.delete(client);
   const onAcquire = (client: Client) => {

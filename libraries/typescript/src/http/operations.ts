@@ -19,7 +19,8 @@ import { BODY_BYTES_MAX } from "./record.ts";
 const WAITS_MAX = 4096;
 
 function parseInput<Db>(operation: Operation<Db>, submission: Submission) {
-  const [path, body] = [operation.options.path?.safeParse(submission.path), operation.body.safeParse(submission.body)];
+  const path = operation.options.path?.safeParse(submission.path);
+  const body = operation.body.safeParse(submission.body);
   if (path?.error) throw new Problem(400, `the path is invalid: ${explain(path.error)}`, fieldErrors(path.error));
   if (body.error) throw Problem.invalid(fieldErrors(body.error));
   return { body: body.data, path: path ? path.data : submission.path };
@@ -115,7 +116,8 @@ export function renderFailure<Db>(
   if (lostRace(error) === "unique key") return respond(Problem.conflict("something with this identity exists already"));
   registry.log(`${operation.route} failed:`, error, given);
   if (error instanceof LostCommit) return respond(new OutcomeUnknown(), { "retry-after": "1" });
-  const [reason, seconds] = [whyUnavailable(error), error instanceof RetryAfter ? error.seconds : 1];
+  const reason = whyUnavailable(error);
+  const seconds = error instanceof RetryAfter ? error.seconds : 1;
   if (reason) return respond(new Problem(503, reason), { "retry-after": String(seconds) });
   if (error instanceof Reject && error.message.includes("is held after a rollback")) {
     return respond(Problem.conflict("this is held after a rollback of the database, until an operator has settled it"));
@@ -171,7 +173,8 @@ export async function serveOperation<Db>(
   let given: unknown;
   try {
     const bytes = await readBody(request, BODY_BYTES_MAX);
-    const [body, path] = [bytes.length > 0 ? parseBody(request, bytes) : absentBody(operation), parameters()];
+    const body = bytes.length > 0 ? parseBody(request, bytes) : absentBody(operation);
+    const path = parameters();
     given = [path, body];
     const head = { headers, path, raw: request.raw };
     const context = (await operation.options.context?.(head)) ?? {};
@@ -181,7 +184,8 @@ export async function serveOperation<Db>(
       return submit(await accept(registry, operation, submission, head), bytes.length);
     });
     const preferred = waitSeconds(header(request, "prefer") ?? "");
-    const [key, seconds] = [executed.reply.awaiting, preferred ?? operation.waitSeconds];
+    const key = executed.reply.awaiting;
+    const seconds = preferred ?? operation.waitSeconds;
     const reply = key && seconds ? await outcomeOf(registry, operation, key, context, seconds) : undefined;
     if (!reply) return render(executed);
     return render({ ...executed, reply }, preferred ? { "preference-applied": `wait=${preferred}` } : {});

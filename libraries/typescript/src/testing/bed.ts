@@ -134,8 +134,10 @@ export class TestBed<Db> {
     context?: Context,
   ): Promise<BedResponse> {
     const [method = "", url = ""] = line.split(" ");
-    const [committed, errors] = [{ effects: [] } as Committed, [] as unknown[]];
-    const [database, operations] = [this.#observed(committed), new Map(this.#registry.operations)];
+    const committed: Committed = { effects: [] };
+    const errors: unknown[] = [];
+    const database = this.#observed(committed);
+    const operations = new Map(this.#registry.operations);
     for (const [name, operation] of operations) {
       const options = context ? { ...operation.options, context: () => ({ ...context }) } : operation.options;
       operations.set(name, { ...operation, options, runBatched: undefined });
@@ -188,7 +190,8 @@ export class TestBed<Db> {
   }
 
   async #handle(consumer: Subscriber<Db> | Step, posted: Posted, committed: Committed): Promise<unknown> {
-    const [database, event] = [this.#observed(committed), withTicket(consumer, posted)];
+    const database = this.#observed(committed);
+    const event = withTicket(consumer, posted);
     if ("saga" in consumer) return deliverStep(database, inTransaction(consumer), [event]);
     if (consumer.mode === "claim") return deliver(database, consumer, [event]);
     const answer = await callOut(consumer, posted, posted.id);

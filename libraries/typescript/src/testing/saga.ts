@@ -134,7 +134,8 @@ export class SagaTest<State> extends Published {
   #apply(effect: Effect, inherited: Context | undefined): void {
     this.effects.push(effect);
     if (effect.do === "cancel") {
-      const [key, name] = [lowerUuid(effect.key), `${effect.event}.`];
+      const key = lowerUuid(effect.key);
+      const name = `${effect.event}.`;
       return this.#unschedule((other) => lowerUuid(other.key) === key && other.type.startsWith(name));
     }
     effect.context = { ...inherited, ...effect.context };

@@ -59,7 +59,8 @@ class Bed:
     """
 
     def __init__(self, service: Registry[Any], url: str) -> None:
-        self.url, self._service = url, service
+        self.url = url
+        self._service = service
         self._restore = service.database.redirect(url)
         # A loop of its own lets an async test use the bed too.
         self._loop = asyncio.new_event_loop()

@@ -47,7 +47,8 @@ def deliveries(
         readable = {info(version).type for version in consumed_versions(consumer.event)}
         versions = [it for it in [*older_versions(event), event] if info(type(it)).type in readable]
         for version in versions[:1]:
-            declared, data = info(type(version)), encode(version)
+            declared = info(type(version))
+            data = encode(version)
             attributes: dict[str, Any] = {f"ctx{name}": value for name, value in context.items()}
             attributes |= {"id": str(event_id), "type": declared.type, "subject": key_of(data, declared.key)}
             attributes |= {"time": time.isoformat(), "attempt": 1, "data": data}
@@ -62,7 +63,8 @@ def saga_key(step: SagaStep, envelope: Envelope) -> str:
 
 def with_ticket(service: Registry[Any], consumer: Consumer, envelope: Envelope) -> dict[str, Any]:
     """The event with the attribute `delivery`, with which a program claims it. It has no `server`, so any takes it."""
-    name, event_id = consumer.name, str(envelope.id)
+    name = consumer.name
+    event_id = str(envelope.id)
     ticket: dict[str, Any] = {"service": service.name, "subscriber": name, "emitter": f"{name}@0"}
     ticket["publishes"] = [info(it).type for event in consumer.publishes for it in published_versions(event)]
     ticket["inherited"] = {f"ce-{key}": it for key, it in envelope.attributes.items() if key.startswith("ctx")}

@@ -33,7 +33,8 @@ class SagaTest(Published, Generic[S]):
     def __init__(self, saga: type[S]) -> None:
         super().__init__()
         self.now = datetime.fromtimestamp(0, UTC)
-        self._saga, self._steps = saga, steps_of(saga)
+        self._saga = saga
+        self._steps = steps_of(saga)
         self._states: dict[str, Any] = {}
         self._scheduled: list[tuple[datetime, str, Event, Mapping[str, str]]] = []
         self._delivered = 0
@@ -62,7 +63,8 @@ class SagaTest(Published, Generic[S]):
 
     def advance(self, by: timedelta | str) -> None:
         """Moves the clock, and delivers the scheduled events as they fall due."""
-        until, undelayed = self.now + required_duration(by, "the argument of `advance`"), 0
+        until = self.now + required_duration(by, "the argument of `advance`")
+        undelayed = 0
         while self._scheduled and self._scheduled[0][0] <= until:
             due, _, event, context = self._scheduled[0]
             undelayed = 0 if due > self.now else undelayed + 1
@@ -86,7 +88,8 @@ class SagaTest(Published, Generic[S]):
 
     def _propagate(self, first: Event, context: Mapping[str, str]) -> bool:
         """Returns whether a step has consumed `first`."""
-        queue, is_consumed = deque([(first, context, 0)]), False
+        queue = deque([(first, context, 0)])
+        is_consumed = False
         while queue:
             event, context, hops = queue.popleft()
             if hops > _HOPS_MAX:

@@ -36,7 +36,8 @@ def copy(url: str) -> Iterator[str]:
     import psycopg
     from psycopg.sql import SQL, Identifier
 
-    parts, name = urlsplit(url), f"test_{uuid4().hex}"
+    parts = urlsplit(url)
+    name = f"test_{uuid4().hex}"
     with psycopg.connect(url, dbname="postgres", autocommit=True) as server:
         server.execute(SQL("create database {} template {}").format(Identifier(name), Identifier(parts.path[1:])))
         try:
