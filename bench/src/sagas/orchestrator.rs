@@ -52,7 +52,10 @@ impl Orchestrator {
             .env("AWS_EC2_METADATA_DISABLED", "true");
         let is_dbos = kind.family() == Family::Dbos;
         let restate = if is_dbos { None } else { Some(ChildProcess::spawn(server)?) };
-        let names: Vec<_> = BUSINESS.into_iter().chain(is_dbos.then_some(DBOS)).collect();
+        let mut names = BUSINESS.to_vec();
+        if is_dbos {
+            names.push(DBOS);
+        }
         let databases = Databases::start(&names, false).await?;
         tables::create(&databases).await?;
         tables::seed(&databases, workload).await?;

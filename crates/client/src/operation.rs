@@ -115,7 +115,10 @@ impl fmt::Display for Operation {
         }
         let open = total.saturating_sub(self.done());
         let outcomes = self.outcomes.iter().map(|(outcome, count)| format!("{count} {}", outcome_label(outcome)));
-        let outcomes: Vec<String> = outcomes.chain((open > 0).then(|| format!("{open} not done"))).collect();
+        let mut outcomes: Vec<String> = outcomes.collect();
+        if open > 0 {
+            outcomes.push(format!("{open} not done"));
+        }
         if !outcomes.is_empty() {
             write!(f, ": {}", outcomes.join(", "))?;
         }

@@ -204,7 +204,10 @@ impl<'a> Executor<'a> {
         task: Task,
         Ran { snapshot, events, changed, delivery, error }: Ran,
     ) -> anyhow::Result<Rc<Outcome>> {
-        let deliveries = Vec::from_iter(earlier.iter().copied().chain(task.is_delivery.then_some(step)));
+        let mut deliveries = earlier.to_vec();
+        if task.is_delivery {
+            deliveries.push(step);
+        }
         // The inbox stops a duplicate whenever it comes. So one for each subscriber is enough, unless a claim is missing.
         let repeated = match step.action {
             _ if snapshot.claims != from.claims + i64::from(task.is_delivery) => deliveries.clone(),

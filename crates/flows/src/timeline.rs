@@ -243,7 +243,9 @@ fn contradictions(occurrences: &[Occurrence], events: &[TimelineEvent]) -> Vec<S
     for (occurrence, event) in occurrences.iter().zip(events) {
         let conflict = |other: &u64| anomaly::conflict(event.qualified_name(), event.stream_sequence, *other);
         found.extend(event.conflicts.iter().map(conflict));
-        found.extend(missing_cause(event).filter(|_| !occurrence.event.may_lack_cause()));
+        if !occurrence.event.may_lack_cause() {
+            found.extend(missing_cause(event));
+        }
     }
     found
 }

@@ -47,8 +47,10 @@ impl Caller {
     }
 
     pub(crate) fn require_operator(&self) -> Result<(), Error> {
-        let refusal = || Error::Forbidden("this needs the role operator, and you are a viewer".to_owned());
-        self.is_operator().then_some(()).ok_or_else(refusal)
+        if !self.is_operator() {
+            return Err(Error::Forbidden("this needs the role operator, and you are a viewer".to_owned()));
+        }
+        Ok(())
     }
 }
 

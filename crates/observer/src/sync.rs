@@ -97,7 +97,7 @@ async fn check_silent_services(observer: Observer) -> More {
     silent.retain(|service| !running.contains_key(service));
     let checks: Vec<_> = silent.iter().map(|service| observer.mesh.is_down(service)).collect();
     let verdicts = join_all(checks).await;
-    let down = silent.into_iter().zip(verdicts).filter_map(|(service, is_down)| is_down.then_some(service));
+    let down = silent.into_iter().zip(verdicts).filter(|(_, is_down)| *is_down).map(|(service, _)| service);
     observer.heartbeats.set_down(down.collect());
     Ok(false)
 }

@@ -216,7 +216,9 @@ impl<'a> Trial<'a> {
                 problems.push("it has no terminal event".to_owned());
             }
         }
-        problems.extend(flow.ending.different_ends.clone().filter(|_| self.all_run));
+        if self.all_run {
+            problems.extend(flow.ending.different_ends.clone());
+        }
         problems
     }
 

@@ -44,8 +44,9 @@ pub(crate) fn verdict(
     }
     // A bare 503 uses an attempt: a proxy answers so for a program that this event has crashed.
     let is_busy = status == StatusCode::TOO_MANY_REQUESTS;
-    Err(match retry_after(headers, now).or(is_busy.then_some(BUSY_DELAY)) {
+    Err(match retry_after(headers, now) {
         Some(delay) => Failure::retry_after(delay, error),
+        None if is_busy => Failure::retry_after(BUSY_DELAY, error),
         None => Failure::Retry(error),
     })
 }

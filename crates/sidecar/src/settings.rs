@@ -58,7 +58,8 @@ pub(crate) fn read(service: &str, variable: impl Fn(&str) -> Option<String>) -> 
         variable(SECRET_VARIABLE).map(|secrets| secrets.parse()).transpose().map_err(invalid(SECRET_VARIABLE))?;
     // A replay's pseudonyms may violate a schema.
     let is_replay = variable(capture::protocol::SANDBOX_VARIABLE).is_some();
-    let (schemas, events) = (!is_replay).then(|| declared::read(&declared, file.as_deref())).transpose()?.unzip();
+    let read = if is_replay { None } else { Some(declared::read(&declared, file.as_deref())?) };
+    let (schemas, events) = read.unzip();
     let hints = (declared.has_library && !is_replay).then(Hints::listen).flatten();
     let health_at = |url| health_of(url, signer.clone(), declared.has_library, hints.as_ref().and_then(Hints::port));
     let health = program.as_ref().filter(|_| !is_replay).map(health_at);

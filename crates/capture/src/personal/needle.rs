@@ -120,7 +120,10 @@ fn normalised(text: &str) -> String {
 
 /// The value that a header stands for, if the text is encoded exactly as a header is.
 fn decoded_header(text: &str) -> Option<String> {
-    let value = percent_decode_str(text.contains('%').then_some(text)?).decode_utf8().ok()?;
+    if !text.contains('%') {
+        return None;
+    }
+    let value = percent_decode_str(text).decode_utf8().ok()?;
     utf8_percent_encode(&value, ENCODED_IN_HEADERS).to_string().eq_ignore_ascii_case(text).then(|| value.into_owned())
 }
 

@@ -146,7 +146,7 @@ impl Installed {
                 declaration.users.push(user.clone());
             }
         }
-        let defaults = platform.is_none().then(|| stream.to_owned()).into_iter().collect();
+        let defaults = if platform.is_none() { [stream.to_owned()].into() } else { Default::default() };
         Some((declaration, defaults))
     }
 

@@ -30,6 +30,6 @@ pub(crate) async fn renew_during<T, F: Future<Output = bool>>(
         let _ends = ended.drop_guard_ref();
         work.await
     };
-    let renewing = renew_until(ended.cancelled(), interval, || async { renew().await.then_some(()).ok_or(()) });
+    let renewing = renew_until(ended.cancelled(), interval, || async { if renew().await { Ok(()) } else { Err(()) } });
     tokio::join!(working, renewing).0
 }

@@ -71,7 +71,10 @@ impl Incoming {
     /// stay the same.
     pub(crate) fn recorded_as(&self, recorded: Uuid) -> Option<Self> {
         let is_other_id = self.unscoped_id == Some(recorded) || (recorded != self.id && recorded == self.conflict_id());
-        let id = is_other_id.then_some(recorded)?;
+        if !is_other_id {
+            return None;
+        }
+        let id = recorded;
         let metadata = self.metadata.clone().map(|it| Metadata { occurrence_id: (id != it.id).then_some(id), ..it });
         Some(Self {
             raw: self.raw.clone(),

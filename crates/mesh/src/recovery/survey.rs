@@ -106,8 +106,10 @@ impl Surveyor<'_> {
             StreamState { first_sequence: gaps::unexpired_from(self.pool, state.first_sequence).await?, ..state };
         // The deletions are read last, so that they include any that happened during the survey.
         let deleted = gaps::unrecorded(self.pool, state.created, &self.stream.deleted().await?).await?;
-        let unchecked_until = (unchecked_until.max(checkpoint.gap_until(&unerased, is_restart, self.now)))
-            .max(checkpoint.is_followed_by(&deleted, start).then_some(self.now));
+        let mut unchecked_until = unchecked_until.max(checkpoint.gap_until(&unerased, is_restart, self.now));
+        if checkpoint.is_followed_by(&deleted, start) {
+            unchecked_until = unchecked_until.max(Some(self.now));
+        }
         let letters = self.letters(&lost, &missed, flows).await?;
         Ok(Survey { lost, missed, letters, shows_loss, is_rest_in_flight, unchecked_until, deleted, state })
     }

@@ -25,7 +25,10 @@ impl Observer {
     }
 
     pub(super) fn require_nats(&self) -> Result<(), Error> {
-        self.is_connected().then_some(()).ok_or_else(|| Error::Unavailable("NATS is down".to_owned()))
+        if !self.is_connected() {
+            return Err(Error::Unavailable("NATS is down".to_owned()));
+        }
+        Ok(())
     }
 
     async fn send<A: DeserializeOwned>(&self, service: &str, request: &impl Request) -> Result<A, Error> {

@@ -175,8 +175,10 @@ pub(crate) fn parse<T: FromStr<Err: Display>>(name: &str, value: &str) -> Result
 
 /// The name becomes part of a NATS subject, where a dot or a space would make it another request.
 pub(super) fn service_name(name: &str) -> Result<&str, Error> {
-    let unusable = || Error::invalid("service", format!("{name:?} cannot be the name of a service"));
-    envelope::is_token(name).then_some(name).ok_or_else(unusable)
+    if !envelope::is_token(name) {
+        return Err(Error::invalid("service", format!("{name:?} cannot be the name of a service")));
+    }
+    Ok(name)
 }
 
 fn context_pair(text: &str) -> Result<String, Error> {

@@ -129,8 +129,8 @@ pub(crate) fn uses_rows(subscriber: &str) -> bool {
 pub(crate) fn handle(rows: &mut Rows, event: &Event, subscriber: &'static str, keeps_key_order: bool) -> Vec<Event> {
     assert_ne!(subscriber, ABSENT, "the build has no such handler");
     let kinds = match subscriber {
-        "audit" => Vec::new(),
-        "mail" => Vec::from_iter(event.id.as_u128().is_multiple_of(3).then_some(Kind::Mailed)),
+        "mail" if event.id.as_u128().is_multiple_of(3) => vec![Kind::Mailed],
+        "audit" | "mail" => Vec::new(),
         _ => rows.decide(event, keeps_key_order),
     };
     let derived = |(position, kind): (usize, Kind)| {
@@ -153,7 +153,7 @@ impl Rows {
             Kind::Done(part) if self.has_failed => vec![Kind::Undo(part)],
             Kind::Done(part) => {
                 self.has_completed = self.waiting.remove(&part) && self.waiting.is_empty();
-                Vec::from_iter(self.has_completed.then_some(Kind::Completed))
+                if self.has_completed { vec![Kind::Completed] } else { Vec::new() }
             }
             Kind::Refused(_) | Kind::Expired if self.has_completed || self.has_failed => Vec::new(),
             Kind::Refused(_) | Kind::Expired => {
@@ -165,7 +165,7 @@ impl Rows {
                     self.digests[index] = (self.digests[index] * 31 + event.id.as_u64_pair().1) % 1_000_003;
                 }
                 let digest = self.digests[if keeps_key_order { 2 } else { usize::from(is_deposit) }];
-                Vec::from_iter(is_loud.then_some(Kind::Booked(digest)))
+                if is_loud { vec![Kind::Booked(digest)] } else { Vec::new() }
             }
             _ => vec![Kind::Replied],
         }

@@ -68,6 +68,8 @@ fn parse(name: &str, text: &str) -> Option<Waiver> {
         && expires
             .char_indices()
             .all(|(at, character)| if matches!(at, 4 | 7) { character == '-' } else { character.is_ascii_digit() });
-    is_date.then_some(())?;
+    if !is_date {
+        return None;
+    }
     Some(Waiver { name: name.to_owned(), rule: value("rule")?, subject: value("subject")?, expires })
 }

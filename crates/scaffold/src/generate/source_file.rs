@@ -99,9 +99,14 @@ pub(super) fn add_item(text: &str, kind: &str, line: &str) -> String {
         lines.insert(last + 1, line);
     } else {
         let top = header_lines(&lines);
-        let gap_before = top > 0 && !lines[top - 1].is_empty();
-        let gap_after = top < lines.len();
-        lines.splice(top..top, gap_before.then_some("").into_iter().chain([line]).chain(gap_after.then_some("")));
+        let mut paragraph = vec![line];
+        if top > 0 && !lines[top - 1].is_empty() {
+            paragraph.insert(0, "");
+        }
+        if top < lines.len() {
+            paragraph.push("");
+        }
+        lines.splice(top..top, paragraph);
     }
     lines.join("\n") + "\n"
 }

@@ -21,9 +21,17 @@ const FORMATS: [(&str, &str); 3] = [
 
 pub(super) fn of(schema: &Value) -> Value {
     let mut reduced = Map::new();
-    let mut set = |name: &str, value: Option<Value>| reduced.extend(value.map(|value| (name.to_owned(), value)));
+    let mut set = |name: &str, value: Option<Value>| {
+        if let Some(value) = value {
+            reduced.insert(name.to_owned(), value);
+        }
+    };
     let is_set_of_codes = schema["anyOf"].as_array().is_some_and(|all| all.iter().all(|it| it["type"] == "string"));
-    set("type", schema["type"].as_str().or(is_set_of_codes.then_some("string")).map(Value::from));
+    let kind = match schema["type"].as_str() {
+        None if is_set_of_codes => Some("string"),
+        declared => declared,
+    };
+    set("type", kind.map(Value::from));
     set("enum", schema.get("const").map(|only| json!([only])).or_else(|| schema.get("enum").cloned()));
     for bound in ["minimum", "maximum"] {
         set(bound, schema.get(bound).filter(|value| value.is_number()).cloned());

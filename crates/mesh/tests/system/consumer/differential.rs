@@ -39,7 +39,9 @@ fn seeded(scenario: &Scenario, n: u32) -> Vec<Habit> {
     let mut random = fastrand::Rng::with_seed(n.into());
     let choices = [&Habit::ORDINARY[..], scenario.habits, scenario.habits].concat();
     let mut habits = Vec::from_iter((0..random.u8(2..6)).map(|_| *random.choice(&choices).unwrap()));
-    habits.extend(scenario.troubles.get((n / BATCH) as usize).filter(|_| n % BATCH == 11));
+    if n % BATCH == 11 {
+        habits.extend(scenario.troubles.get((n / BATCH) as usize));
+    }
     habits
 }
 

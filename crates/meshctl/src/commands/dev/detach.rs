@@ -95,7 +95,12 @@ fn command(dev: &Dev, state: &StateDir, is_persistent: bool) -> anyhow::Result<C
     for folder in &dev.folders.dir {
         command.arg("--dir").arg(folder);
     }
-    command.args(dev.empty.then_some("--empty")).args(dev.no_build.then_some("--no-build"));
+    if dev.empty {
+        command.arg("--empty");
+    }
+    if dev.no_build {
+        command.arg("--no-build");
+    }
     Ok(command)
 }
 

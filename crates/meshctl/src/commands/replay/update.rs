@@ -25,7 +25,9 @@ impl<'a> Update<'a> {
     }
 
     pub(super) fn add(&mut self, expected: &Flow) -> anyhow::Result<()> {
-        self.emptied = self.emptied.or(expected.events.is_empty().then_some(expected.id));
+        if expected.events.is_empty() {
+            self.emptied.get_or_insert(expected.id);
+        }
         self.output.add(expected)
     }
 

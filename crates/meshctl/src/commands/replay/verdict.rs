@@ -97,7 +97,10 @@ impl<'a> Evidence<'a> {
         let builds = builds::of_service(flow, self.header, service);
         let digests = Vec::from_iter(builds.iter().filter_map(|build| builds::digest_in(build)));
         let is_same = self.inputs.get(service).is_some_and(|own| digests.contains(&own.digest.as_str()));
-        self.word.or((!digests.is_empty()).then_some(if is_same { Code::Same } else { Code::Changed }))
+        if self.word.is_some() || digests.is_empty() {
+            return self.word;
+        }
+        Some(if is_same { Code::Same } else { Code::Changed })
     }
 
     /// Whether a sandbox has written the expected results without any dump or `--load`. They then follow from the file alone.

@@ -186,9 +186,14 @@ fn words(root: &Value) -> Vec<Problem> {
                 format!("`{format}` is no format: did you mean `{meant}`?"),
             ));
         }
-        for key in keys(schema).filter(|_| pointer.contains("/anyOf/")) {
-            let problem = keywords::meant(key).map(|meant| format!("unknown keyword `{key}`: did you mean `{meant}`?"));
-            problems.extend(problem.map(|problem| (KEY, format!("{pointer}/{key}"), problem)));
+        if !pointer.contains("/anyOf/") {
+            continue;
+        }
+        for key in keys(schema) {
+            if let Some(meant) = keywords::meant(key) {
+                let problem = format!("unknown keyword `{key}`: did you mean `{meant}`?");
+                problems.push((KEY, format!("{pointer}/{key}"), problem));
+            }
         }
     }
     problems

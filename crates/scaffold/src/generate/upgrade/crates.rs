@@ -51,7 +51,11 @@ impl Dependency<'_> {
             return Some(Place::Folder(folder.canonicalize().unwrap_or(folder)));
         }
         let is_published = self.package.split('-').next() == Some(FAMILY) && self.required().is_some();
-        self.get("git").map(|url| Place::Git(url.to_owned())).or(is_published.then_some(Place::Registry))
+        match self.get("git") {
+            Some(url) => Some(Place::Git(url.to_owned())),
+            None if is_published => Some(Place::Registry),
+            None => None,
+        }
     }
 
     fn required(&self) -> Option<&str> {

@@ -51,7 +51,10 @@ fn types(schema: &Value) -> Option<BTreeSet<&str>> {
         (Value::Array(all), Value::Null) => all.iter().map(Value::as_str).collect(),
         (Value::Null, Value::Array(branches)) => branches.iter().try_fold(BTreeSet::new(), |mut all, branch| {
             let is_bare = branch.as_object()?.len() == 1;
-            all.extend(types(branch).filter(|_| is_bare)?);
+            if !is_bare {
+                return None;
+            }
+            all.extend(types(branch)?);
             Some(all)
         }),
         _ => None,
