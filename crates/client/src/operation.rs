@@ -86,12 +86,14 @@ impl Operation {
             ));
         }
         let request = ShowRequest { operation_id: self.operation_id };
-        let mut moved = (self.done(), Instant::now());
+        let mut done_before = self.done();
+        let mut moved_at = Instant::now();
         while self.state == "running" {
             bar.at(self.done());
-            if moved.0 != self.done() {
-                moved = (self.done(), Instant::now());
-            } else if moved.1.elapsed() >= patience {
+            if done_before != self.done() {
+                done_before = self.done();
+                moved_at = Instant::now();
+            } else if moved_at.elapsed() >= patience {
                 let Self { service, operation_id, .. } = self;
                 return Err(Failure::unreachable(format!(
                     "{service} is still running operation {operation_id}: `meshctl dead operation {service} {operation_id}` \

@@ -235,7 +235,7 @@ impl Checks {
         };
         // An undo without its effect, as in a return, gives back what an earlier flow took.
         let is_of_earlier_flow = |undo: &String| {
-            let undoes = |effect: &(&String, &Option<String>)| effect.1.as_ref() == Some(undo);
+            let undoes = |(_, undone_by): &(&String, &Option<String>)| undone_by.as_ref() == Some(undo);
             self.roles.effects.iter().any(|effect| undoes(&effect)) && !effects.iter().any(undoes)
         };
         let could_have_effect = self

@@ -185,8 +185,8 @@ impl<S: System> Search<'_, S> {
             self.found.ended_by = Some(format!("the limit of {DEPTH_MAX} steps in one interleaving"));
         }
         (self.progress)(done);
-        let state = &visit.0;
-        let mut walked = visit.1.clone();
+        let (state, asleep) = &visit;
+        let mut walked = asleep.clone();
         let mut interleavings = Interleavings::default();
         for set in self.influence.persistent_sets(&Vec::from_iter(possible.iter().copied().map(S::kind_of))) {
             let is_in_set = |step: &S::Step| set.contains(&S::kind_of(*step).service);

@@ -133,7 +133,9 @@ impl Access {
     fn allows_origin(&self, origin: &str, request_host: &str) -> bool {
         let Some((_, authority)) = origin.split_once("://") else { return false };
         let is_listed = |(host, port): (String, Option<u16>)| {
-            self.allowed_hosts.iter().any(|allowed| allowed.0 == host && (port.is_none() || allowed.1 == port))
+            self.allowed_hosts
+                .iter()
+                .any(|(name, allowed_port)| *name == host && (port.is_none() || *allowed_port == port))
         };
         authority.eq_ignore_ascii_case(request_host) || host_of(authority).is_some_and(is_listed)
     }

@@ -61,7 +61,8 @@ impl Metrics {
         // A recorder for each scrape, so that a series disappears with its last flow.
         let gauges = PrometheusBuilder::new().build_recorder();
         let add = |metric: Metric, labels: &[(&'static str, &str)], value: f64| {
-            gauges.describe_gauge(metric.0.into(), None, metric.1.into());
+            let (name, help) = metric;
+            gauges.describe_gauge(name.into(), None, help.into());
             gauges.register_gauge(&key(metric, labels), &METADATA).increment(value);
         };
         add(LIVE, &[], f64::from(status.state == Freshness::Live));

@@ -87,5 +87,5 @@ pub(super) fn schema() -> Value {
 
 /// The headers that every event carries.
 pub fn always() -> Vec<&'static str> {
-    ROWS.iter().filter(|row| row.1 == Always).map(|row| row.0).collect()
+    ROWS.iter().filter(|(_, need, ..)| *need == Always).map(|(name, ..)| *name).collect()
 }

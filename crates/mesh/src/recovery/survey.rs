@@ -83,7 +83,7 @@ impl Surveyor<'_> {
         let is_cause = |missed: &Missed| missed.id.is_some_and(|id| causes.contains(&(id, missed.subscriber)));
         let is_subscriber = |name: &str| self.subscribers.registry.named(name).is_some();
         let found: HashSet<(Uuid, &str)> = missed.iter().filter_map(|it| Some((it.id?, it.subscriber))).collect();
-        let lacks_causes = causes.iter().any(|cause| is_subscriber(cause.1) && !found.contains(cause));
+        let lacks_causes = causes.iter().any(|cause @ (_, emitter)| is_subscriber(emitter) && !found.contains(cause));
         // A recreated or rewound consumer has not reached the causes of the lost events yet, so search ahead of it. For any
         // other consumer, that range is only its backlog.
         if let Some(last) = lost.last().filter(|_| same_consumer.is_none() || lacks_causes) {

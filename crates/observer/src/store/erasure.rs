@@ -20,6 +20,7 @@ const OF_FLOWS: &str = "select flow_id, stream_sequence, event_id, header_flow, 
         where header_flow = any ($4) and flow_id <> all ($4) and (flow_id, stream_sequence) > ($1, $2)
     ) found order by flow_id, stream_sequence limit $3";
 
+/// The columns of both queries, in their order.
 type Stored = (Uuid, i64, Uuid, Option<Uuid>, Vec<u8>, Vec<u8>);
 
 impl Store {
@@ -28,7 +29,8 @@ impl Store {
         let request = search.request;
         let cursor = request.cursor.as_deref().map(serde_json::from_str).transpose();
         let mut last: (Uuid, i64) = cursor.context("the request cannot be read")?.unwrap_or_default();
-        let page = |sql| sqlx::query_as::<_, Stored>(sql).bind(last.0).bind(last.1).bind(PAGE_EVENTS);
+        let (after_flow, after_sequence) = last;
+        let page = |sql| sqlx::query_as::<_, Stored>(sql).bind(after_flow).bind(after_sequence).bind(PAGE_EVENTS);
         let finds_flows = request.query.value.is_some() && request.order.is_none();
         let select = if finds_flows { page(ALL) } else { page(OF_FLOWS).bind(Vec::from_iter(&request.query.flows)) };
         let mut rows = select.fetch(&self.pool);

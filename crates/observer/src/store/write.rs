@@ -155,7 +155,8 @@ impl Writer {
         for flow in &derived {
             let before = stored.get(&flow.flow_id);
             for (flow, count) in before.map(|before| (before, -1)).into_iter().chain([(flow, 1)]) {
-                counts.entry(flow.category.id()).or_insert((&flow.category, 0)).1 += count;
+                let (_, sum) = counts.entry(flow.category.id()).or_insert((&flow.category, 0));
+                *sum += count;
                 self.activity.add_flow(flow, count);
             }
             self.changes.note(before, flow);

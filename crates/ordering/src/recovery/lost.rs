@@ -2,8 +2,23 @@
 
 use uuid::Uuid;
 
-/// A stream sequence, and an index among its deliveries. The event itself has index 0.
-pub(super) type Place = (u64, usize);
+/// A place in the order of the stream's events and their deliveries.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Place {
+    pub(super) sequence: u64,
+    /// The index among the event's deliveries. The event itself has 0.
+    pub(super) index: usize,
+}
+
+impl Place {
+    pub(super) fn of_event(sequence: u64) -> Self {
+        Self { sequence, index: 0 }
+    }
+
+    pub(super) fn next(self) -> Self {
+        Self { index: self.index + 1, ..self }
+    }
+}
 
 /// An event of the service that the stream holds and the database does not know. Bodies are read again when they are needed.
 #[derive(Debug, Clone)]
@@ -99,7 +114,7 @@ impl Missed {
     }
 
     pub(super) fn place(&self) -> Place {
-        (self.sequence, self.turn + 1)
+        Place { sequence: self.sequence, index: self.turn + 1 }
     }
 
     pub(super) fn is_dead(&self) -> bool {

@@ -90,7 +90,7 @@ impl<'a, W: Work> Order<'a, W> {
             spare: BTreeMap::new(),
             waiting: HashMap::new(),
             calls: calls.into(),
-            reached: (0, 0),
+            reached: Place::default(),
             taken: 0,
             turns: HashMap::new(),
             open: HashMap::new(),
@@ -284,14 +284,14 @@ impl<'a, W: Work> Order<'a, W> {
                 Reach::Parked => flow.is_some() && spare.flow == flow,
                 _ => !spare.is_parked,
             };
-            let mut from = (0, 0);
+            let mut from = Place::default();
             while let Some(at) =
                 self.spare.range(from..step.published_at).find(|(_, spare)| is_wanted(spare)).map(|(at, _)| *at)
             {
                 from = at;
                 let Some(Spare { key, .. }) = self.spare.remove(&at) else { break };
                 let passing = step.cause.as_ref().is_none_or(|cause| cause.key != key).then_some(index);
-                if self.drain(&key, (at.0, at.1 + 1), reach, passing).await? {
+                if self.drain(&key, at.next(), reach, passing).await? {
                     return Ok(true);
                 }
             }
@@ -327,7 +327,7 @@ impl<'a, W: Work> Order<'a, W> {
             let key = missed.key.clone();
             let at = missed.place();
             self.keep(Quiet { missed, wait: Wait::None });
-            self.drain(&key, (at.0, at.1 + 1), Reach::Doubted, None).await?;
+            self.drain(&key, at.next(), Reach::Doubted, None).await?;
             is_any = true;
         }
         Ok(is_any)
@@ -342,7 +342,7 @@ impl<'a, W: Work> Order<'a, W> {
     async fn advance(&mut self, place: Place) -> Result<(), W::Error> {
         self.reached = self.reached.max(place);
         while let Some((at, key)) = self.ahead.pop_front_if(|(at, _)| *at < place) {
-            self.drain(&key, (at.0, at.1 + 1), Reach::Likely, None).await?;
+            self.drain(&key, at.next(), Reach::Likely, None).await?;
         }
         Ok(())
     }
@@ -358,7 +358,10 @@ impl<'a, W: Work> Order<'a, W> {
     ) -> Result<bool, W::Error> {
         let open = self.open.get(key).and_then(|open| open.iter().find(|(_, step)| Some(*step) != passing));
         // The deliveries of one event run in their turns, but do not wait for each other.
-        let barrier = open.map(|(at, _)| if reach > Reach::Likely && at.1 > 0 { (at.0, usize::MAX) } else { *at });
+        let barrier =
+            open.map(
+                |(at, _)| if reach > Reach::Likely && at.index > 0 { Place { index: usize::MAX, ..*at } } else { *at },
+            );
         let before = barrier.map_or(before, |barrier| before.min(barrier));
         let Some(lane) = self.quiet.get_mut(key) else { return Ok(false) };
         let mut position = 0;
@@ -386,7 +389,7 @@ impl<'a, W: Work> Order<'a, W> {
     async fn clear_lane(&mut self, cause: &Missed) -> Result<bool, W::Error> {
         let steps = self.steps;
         let open = self.open.get(cause.key.as_str());
-        let passed = open.into_iter().flat_map(|open| open.range(..((cause.sequence, 0), 0)));
+        let passed = open.into_iter().flat_map(|open| open.range(..(Place::of_event(cause.sequence), 0)));
         let mut passed: Vec<Missed> =
             passed.filter_map(|(_, step)| steps[*step].cause.clone()).filter(|it| it.key == cause.key).collect();
         for missed in &mut passed {

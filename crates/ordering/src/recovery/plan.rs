@@ -57,7 +57,7 @@ pub(super) async fn plan<W: Work>(
         let slots = Search::new(work, &steps, &own, &candidates).run(&mut budget).await?;
         placed.add(state, &slots, (&own, &others), &candidates, steps.len());
     }
-    let mut ranks: Vec<(usize, Place)> = (0..steps.len()).map(|index| (index, (u64::MAX, 0))).collect();
+    let mut ranks: Vec<(usize, Place)> = (0..steps.len()).map(|index| (index, Place::of_event(u64::MAX))).collect();
     let mut quiet: Vec<Option<Missed>> = quiet.into_iter().map(Some).collect();
     for (index, due) in placed.quiet {
         let step = Step::of(quiet[index].take(), steps[due].published_at);
@@ -94,7 +94,8 @@ fn promote(steps: Vec<Step>, quiet: Vec<Missed>) -> (Vec<Step>, Vec<Missed>) {
     for missed in quiet {
         let is_pure = matches!(missed.handler, Handler::Step { is_pure: true, .. });
         let lane = lanes.get(missed.key.as_str()).filter(|_| is_pure && !missed.is_dead());
-        let later = lane.map_or(&[][..], |lane| &lane[lane.partition_point(|it| it.1.sequence <= missed.sequence)..]);
+        let later =
+            lane.map_or(&[][..], |lane| &lane[lane.partition_point(|(_, cause)| cause.sequence <= missed.sequence)..]);
         match later.iter().find(|(_, cause)| missed.binds(cause)) {
             Some((index, cause)) if cause.handler != missed.handler => {
                 promoted[*index].push(Step::of(Some(missed), steps[*index].published_at));
@@ -176,7 +177,7 @@ struct Timeline<'a> {
 
 impl<'a> Timeline<'a> {
     fn of(steps: &'a [Step], quiet: &'a [Missed]) -> Self {
-        let reached = steps.iter().scan((0, 0), |reached, step| {
+        let reached = steps.iter().scan(Place::default(), |reached, step| {
             *reached = step.cause.as_ref().map_or(*reached, |cause| cause.place().max(*reached));
             Some(*reached)
         });

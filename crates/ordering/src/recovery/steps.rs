@@ -59,7 +59,7 @@ pub(super) fn group(lost: Vec<Lost>, missed: Vec<Missed>) -> (Vec<Step>, Vec<Mis
             .or_insert(steps.len());
         if index == steps.len() {
             let cause = event.causation_id.and_then(|id| causes.get(&(id, event.emitter.as_str())).copied());
-            steps.push(Step::of(cause.and_then(|index| missed[index].take()), (event.sequence, 0)));
+            steps.push(Step::of(cause.and_then(|index| missed[index].take()), Place::of_event(event.sequence)));
         }
         if event.causation_id.is_none() {
             // The later events of a request name its first as their cause.
@@ -73,7 +73,9 @@ pub(super) fn group(lost: Vec<Lost>, missed: Vec<Missed>) -> (Vec<Step>, Vec<Mis
         step.event_keys.push(event.key);
     }
     // An event that is a little late was more likely delayed by the relay than its cause was parked.
-    let delayed = pairs_by_causes(&steps, |one, next| one.0 < next.0 + COMPARED_MAX && one.1.precedes(next.1));
+    let delayed = pairs_by_causes(&steps, |(one, cause), (next, next_cause)| {
+        one < next + COMPARED_MAX && cause.precedes(next_cause)
+    });
     let order = sort(&steps, delayed);
     (arrange(steps, &order), missed.into_iter().flatten().collect())
 }
@@ -94,7 +96,7 @@ pub(super) fn set_calls_aside(steps: &[Step], quiet: Vec<Missed>) -> (Vec<Missed
     for step in steps {
         for key in &step.keys {
             let last = last_steps.entry(key).or_default();
-            *last = step.place().0.max(*last);
+            *last = step.place().sequence.max(*last);
         }
     }
     let mut first_calls: HashMap<String, u64> = HashMap::new();
@@ -122,7 +124,7 @@ pub(super) fn by_cause_key(steps: &[Step]) -> HashMap<&str, Vec<(usize, &Missed)
 /// `pairs` names further ones, each as the earlier and the later index.
 pub(super) fn sort(steps: &[Step], mut pairs: Vec<(usize, usize)>) -> Vec<usize> {
     pairs.extend(pairs_by_events(steps));
-    pairs.extend(pairs_by_causes(steps, |earlier, later| earlier.1.binds(later.1)));
+    pairs.extend(pairs_by_causes(steps, |(_, earlier), (_, later)| earlier.binds(later)));
     let mut awaited = vec![0_usize; steps.len()];
     let mut followers = vec![Vec::new(); steps.len()];
     for (earlier, later) in pairs {
@@ -159,7 +161,13 @@ fn pairs_by_events(steps: &[Step]) -> Vec<(usize, usize)> {
     }
     events.sort_unstable();
     let neighbours = events.iter().zip(events.iter().skip(1));
-    neighbours.filter(|(one, next)| one.0 == next.0 && one.2 != next.2).map(|(one, next)| (one.2, next.2)).collect()
+    let mut pairs = Vec::new();
+    for (&(key, _, one), &(next_key, _, next)) in neighbours {
+        if key == next_key && one != next {
+            pairs.push((one, next));
+        }
+    }
+    pairs
 }
 
 /// The steps whose causes have one key, and which `are_ordered` by their indices and causes, unless their events show the order.

@@ -116,7 +116,9 @@ impl Store {
     /// The entries of `mesh.start` for the sequences that the last experiment has moved, and for those of the used tables.
     pub(super) async fn sequence_entries(&mut self) -> anyhow::Result<Vec<Value>> {
         let moved = self.moved_sequences().await?;
-        let is_used = |it: &&Sequence| moved.contains(it) || self.pools.iter().any(|pool| Some(pool.table.id) == it.3);
+        let is_used = |sequence @ (.., table): &&Sequence| {
+            moved.contains(sequence) || self.pools.iter().any(|pool| Some(pool.table.id) == *table)
+        };
         self.sequences
             .iter()
             .filter(is_used)

@@ -17,8 +17,13 @@ const EFFECT: &str = "(rows)";
 /// Stands for any index in the path of a list whose order does not count.
 const ANY_INDEX: &str = "*";
 
-/// One table in one step: the step's event, its handler, and the table.
-type Place<'a> = (Uuid, &'a str, &'a str);
+/// One table in one step.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Place<'a> {
+    event: Uuid,
+    handler: &'a str,
+    table: &'a str,
+}
 
 /// Notes in `writes` where another run of the same code has written other values.
 pub fn learn_varying(writes: &mut Writes, again: &Writes) {
@@ -30,7 +35,7 @@ pub fn learn_varying(writes: &mut Writes, again: &Writes) {
     }
     for (name, table) in &mut writes.tables {
         let unstable = |table: &WrittenTable| {
-            let places = places(&writes.rows, &again.rows).into_iter().filter(|(.., of)| of == name);
+            let places = places(&writes.rows, &again.rows).into_iter().filter(|place| place.table == name);
             let in_place = |place| {
                 let [one, other] = [&writes.rows, &again.rows]
                     .map(|rows| Vec::from_iter(rows_in(rows, place).map(|row| cells(row, table))));
@@ -65,7 +70,7 @@ pub fn differences(flows: [&Flow; 2], service: &str, expected: &Writes, written:
     let rows = Vec::from_iter(written.rows.iter().filter_map(|row| in_expected_columns(row, expected, written)));
     let mut found = Vec::new();
     for place in places(&expected.rows, &rows) {
-        let (event, handler, name) = place;
+        let Place { event, handler, table: name } = place;
         let rules = expected.tables.get(name).cloned().unwrap_or_default();
         if rules.varying.contains(EFFECT) {
             continue;
@@ -89,7 +94,7 @@ fn places<'a>(one: &'a [WrittenRow], other: &'a [WrittenRow]) -> Vec<Place<'a>> 
 }
 
 fn place_of(row: &WrittenRow) -> Place<'_> {
-    (row.event, &row.handler, &row.table)
+    Place { event: row.event, handler: &row.handler, table: &row.table }
 }
 
 fn rows_in<'a>(rows: &'a [WrittenRow], place: Place<'a>) -> impl Iterator<Item = &'a WrittenRow> {

@@ -79,7 +79,7 @@ pub(super) fn run(schemas: &Schemas, folders: &[ContractFolder], format: Format)
 fn find<'a>(folders: &'a [ContractFolder], name: &str) -> Option<&'a Value> {
     let named = name.rsplit_once(".v").and_then(|(event, major)| Some((event, Some(major.parse::<u16>().ok()?))));
     let (event, major) = named.unwrap_or((name, None));
-    let fits = |known: &&(&str, u16)| known.0 == event && major.is_none_or(|major| major == known.1);
+    let fits = |(name, known): &&(&str, u16)| *name == event && major.is_none_or(|major| major == *known);
     folders.iter().find_map(|folder| {
         let events = folder.events();
         let (event, major) = events.iter().rev().find(fits)?;

@@ -78,14 +78,14 @@ impl NewSubscriber {
         }
         let main = source_file::of_service(project, service)?;
         let consumed = self.source.consumed(&mut changes, project)?;
-        if camel == consumed.import().1 || IMPORTED.contains(&camel.as_str()) {
+        let (import, event) = consumed.import();
+        if camel == event || IMPORTED.contains(&camel.as_str()) {
             return Err(Failure::usage(format!("`{camel}` is taken: name the subscriber after what it does")));
         }
 
         let package = main.ancestors().find(|folder| folder.join("Cargo.toml").is_file()).unwrap_or(&project.root);
         let table = format!("{module}_log");
         let database = project.service(service)?.database;
-        let (import, event) = consumed.import();
         let values = [
             ("import", &*import),
             ("Event", &event),

@@ -58,7 +58,8 @@ impl Writes {
     pub(crate) async fn are_held(&self, broker: &Arc<Broker>) -> Result<bool, KvError> {
         let disconnects = broker.events().disconnects();
         for (place, Stored { revision, .. }) in self.before(disconnects) {
-            let last = Bucket::new(Arc::clone(broker), &place.0).last(&place.1).await?;
+            let (bucket, key) = &place;
+            let last = Bucket::new(Arc::clone(broker), bucket).last(key).await?;
             // A higher sequence is a later write of this execution that was stored but not acknowledged.
             if !last.is_some_and(|last| self.has_signed(&last) && last.sequence >= revision) {
                 return Ok(false);

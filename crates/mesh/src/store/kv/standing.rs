@@ -9,7 +9,13 @@ use tokio::time::Instant;
 
 /// Entries by key, and when they were first seen at their revision.
 #[derive(Debug)]
-pub(super) struct RevisionAges<K>(HashMap<K, (u64, Instant)>);
+pub(super) struct RevisionAges<K>(HashMap<K, Seen>);
+
+#[derive(Debug)]
+struct Seen {
+    revision: u64,
+    since: Instant,
+}
 
 impl<K> Default for RevisionAges<K> {
     fn default() -> Self {
@@ -21,11 +27,11 @@ impl<K: Eq + Hash> RevisionAges<K> {
     /// For how long the entry has been seen at this revision.
     pub(super) fn at(&mut self, key: K, revision: u64) -> Duration {
         let now = Instant::now();
-        let seen = self.0.entry(key).or_insert((revision, now));
-        if seen.0 != revision {
-            *seen = (revision, now);
+        let seen = self.0.entry(key).or_insert(Seen { revision, since: now });
+        if seen.revision != revision {
+            *seen = Seen { revision, since: now };
         }
-        now - seen.1
+        now - seen.since
     }
 
     /// Stops tracking an entry.

@@ -51,8 +51,12 @@ const BEGIN_LETTERS: &str = "set local lock_timeout = '100ms'; savepoint letter"
 const KEEP_LETTER: &str = "set constraints all immediate; set constraints all deferred; close all; discard temp; reset role; \
                            reset all; release savepoint letter; set local lock_timeout = '100ms'; savepoint letter";
 
-/// The outcome, detail and events of one dead letter.
-type Ran = (&'static str, String, Vec<Event>);
+/// The result of running one dead letter.
+struct Ran {
+    outcome: &'static str,
+    detail: String,
+    events: Vec<Event>,
+}
 
 /// The `answer` of `mesh.apply`.
 #[derive(Deserialize)]
@@ -160,7 +164,7 @@ impl SqlInbox {
         let ticket = ticket::encode(self, &execution, remote, &server, Some(&Purpose::Rehearsal(())))?;
         let posting = endpoint.post(EVENT, self.context.clock.draw_id(), remote.cloud_event(&ticket)?, None);
         let Answer { events } = within_limit(posting).await??.json()?;
-        Ok(("handled", String::new(), events))
+        Ok(Ran { outcome: "handled", detail: String::new(), events })
     }
 
     async fn rehearse_one(
@@ -183,7 +187,11 @@ impl SqlInbox {
         let scheduled = scheduled(tx, cause, &format!("{}/{name}@", self.context.name)).await?;
         let staged =
             tx.take_staged().into_iter().map(|it| event(it.event_id, it.event_type, it.key, &it.payload, None));
-        Ok((verdict.label(), verdict.detail().to_owned(), staged.chain(scheduled).collect()))
+        Ok(Ran {
+            outcome: verdict.label(),
+            detail: verdict.detail().to_owned(),
+            events: staged.chain(scheduled).collect(),
+        })
     }
 
     /// Claims a dead letter as a redrive would. Breaks with the outcome if its handler would not run.
@@ -194,8 +202,9 @@ impl SqlInbox {
         loaded: &LoadedLetter,
         subscriber: &Arc<dyn ErasedSubscriber>,
     ) -> Result<ControlFlow<Ran, Execution<Letter>>, Failure> {
-        let ends =
-            |outcome: &'static str, detail: &str| Ok(ControlFlow::Break((outcome, detail.to_owned(), Vec::new())));
+        let ends = |outcome: &'static str, detail: &str| {
+            Ok(ControlFlow::Break(Ran { outcome, detail: detail.to_owned(), events: Vec::new() }))
+        };
         let waits = |event: Uuid| ends("waits", &format!("{event} of the same key is still dead-lettered"));
         if subscriber.kind().calls_outside() {
             return ends("refused", "it calls another system, which cannot be rolled back");
@@ -230,9 +239,10 @@ impl SqlInbox {
 
 fn rehearsed(id: i64, loaded: LoadedLetter, ran: Result<Ran, Failure>) -> Rehearsed {
     let failed = |failure: Failure| {
-        (if failure.postponed().is_some() { "waits" } else { "failed" }, failure.to_string(), Vec::new())
+        let outcome = if failure.postponed().is_some() { "waits" } else { "failed" };
+        Ran { outcome, detail: failure.to_string(), events: Vec::new() }
     };
-    let (outcome, detail, events) = ran.unwrap_or_else(failed);
+    let Ran { outcome, detail, events } = ran.unwrap_or_else(failed);
     Rehearsed { id, subscriber: loaded.subscriber, outcome: outcome.to_owned(), detail, events }
 }
 

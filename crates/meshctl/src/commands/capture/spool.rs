@@ -68,8 +68,13 @@ pub(super) fn own_subjects(key: &str) -> String {
     format!("evt.*.*.*.{}", envelope::bucket(key))
 }
 
-/// The stream sequence of an event, its offset in the file and its length.
-type Position = (u64, u64, usize);
+/// The place of an event in the stream, by which it is sorted, and in the file.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Position {
+    sequence: u64,
+    offset: u64,
+    length: usize,
+}
 
 #[derive(Debug, Default)]
 struct Entry {
@@ -121,7 +126,7 @@ impl Spool {
     /// The lowest stream sequence found for a flow.
     pub(super) fn first(&self, flow: Uuid) -> Option<u64> {
         let entry = self.entries.get(&flow)?;
-        entry.events.iter().map(|(sequence, ..)| *sequence).chain(entry.started_at).min()
+        entry.events.iter().map(|position| position.sequence).chain(entry.started_at).min()
     }
 
     pub(super) fn has_root(&self, flow: Uuid) -> bool {
@@ -136,10 +141,10 @@ impl Spool {
     pub(super) fn add(&mut self, event: &StoredEvent) -> anyhow::Result<()> {
         self.follow_link(event);
         let Some(entry) = self.entries.get_mut(&event.metadata().correlation_id) else { return Ok(()) };
-        if entry.events.iter().all(|(sequence, ..)| *sequence != event.sequence()) {
+        if entry.events.iter().all(|position| position.sequence != event.sequence()) {
             let bytes = serde_json::to_vec(event)?;
             self.file.write_all_at(&bytes, self.end).context("cannot write a temporary file")?;
-            entry.events.push((event.sequence(), self.end, bytes.len()));
+            entry.events.push(Position { sequence: event.sequence(), offset: self.end, length: bytes.len() });
             let metadata = event.metadata();
             entry.has_root |=
                 (metadata.hops, metadata.sequence) == (0, 1) && ids::is_flow_of(metadata.correlation_id, &metadata.key);
@@ -249,7 +254,7 @@ impl Spool {
         Ok(())
     }
 
-    fn load(&self, (_, offset, length): Position) -> anyhow::Result<StoredEvent> {
+    fn load(&self, Position { offset, length, .. }: Position) -> anyhow::Result<StoredEvent> {
         let mut line = vec![0; length];
         self.file.read_exact_at(&mut line, offset).context("cannot read a temporary file")?;
         Ok(serde_json::from_slice(&line)?)
@@ -264,12 +269,12 @@ impl Spool {
             let Entry { mut events, searched, .. } = self.entries.remove(&id).unwrap_or_default();
             events.sort_unstable();
             let mut flow = Flow { id, ..Flow::default() };
-            for position @ (.., length) in events {
+            for position in events {
                 let event = self.load(position)?;
                 // Deduplicate republished events.
                 if flow.event(event.id()).is_none() {
                     flow.events.push(event);
-                    bytes += length;
+                    bytes += position.length;
                 }
             }
             batch.push(SpooledFlow { flow, searched, gaps: Vec::new() });

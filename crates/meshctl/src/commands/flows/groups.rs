@@ -123,8 +123,15 @@ struct FlowParts {
     open: Vec<OpenPart>,
 }
 
-/// The key of a group: the service, the cause, the expected events and the blocker.
-type Signature = (String, String, Vec<String>, Option<(String, String)>);
+/// The key of a group.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+struct Signature {
+    service: String,
+    cause: String,
+    expected: Vec<String>,
+    /// The subscriber that blocks the flows, and why.
+    blocked_by: Option<(String, String)>,
+}
 
 /// Flows, grouped by cause.
 #[derive(Debug, Default)]
@@ -136,7 +143,12 @@ impl Groups {
         let mut counted = BTreeSet::new();
         for mut finding in findings {
             let blocked_by = finding.blocker.as_ref().map(|blocker| (blocker.subscriber.clone(), blocker.why.clone()));
-            let signature = (finding.service.clone(), finding.signature.clone(), finding.expect.clone(), blocked_by);
+            let signature = Signature {
+                service: finding.service.clone(),
+                cause: finding.signature.clone(),
+                expected: finding.expect.clone(),
+                blocked_by,
+            };
             let parts = finding.parts.take().map(|(tally, open)| FlowParts { flow_id: flow.flow_id, tally, open });
             let group = self.0.entry(signature.clone()).or_insert_with(|| Group {
                 finding: finding.clone(),

@@ -20,15 +20,26 @@ const OUTCOMES: [&str; 6] = ["entry", "note", "effect", "failure", "undo", "end"
 /// Shorter names often differ in one letter by chance, as `name` and `game` do.
 const MISSPELLING_LEN_MIN: usize = 5;
 
-/// A rule, a JSON Pointer and a message.
-type Problem = (&'static str, String, String);
+#[derive(Clone)]
+struct Problem {
+    rule: &'static str,
+    /// A JSON Pointer into the schema.
+    pointer: String,
+    message: String,
+}
+
+impl Problem {
+    fn new(rule: &'static str, pointer: String, message: String) -> Self {
+        Self { rule, pointer, message }
+    }
+}
 
 /// Checks the newest revision of each schema, since a mistake in a released one is corrected by the next.
 pub(crate) fn schemas(files: &ContractFiles, folder: &ContractFolder) -> Vec<Finding> {
     let mut findings = Vec::new();
     for file in newest(folder) {
-        for (rule, pointer, problem) in [about(file, folder), words(&file.schema)].concat() {
-            let detail = files.at(&format!("schemas/{}", file.name), &pointer, &problem);
+        for Problem { rule, pointer, message } in [about(file, folder), words(&file.schema)].concat() {
+            let detail = files.at(&format!("schemas/{}", file.name), &pointer, &message);
             findings.push(Finding::error(rule, &file.name, detail));
         }
     }
@@ -113,7 +124,7 @@ fn about(file: &SchemaFile, folder: &ContractFolder) -> Vec<Problem> {
     let about = &file.schema["x-event"];
     let mut problems = Vec::new();
     for key in keys(about).filter(|key| !EVENT_KEYS.contains(&key.as_str())) {
-        problems.push((
+        problems.push(Problem::new(
             KEY,
             format!("/x-event/{key}"),
             format!("x-event has no key `{key}`: {}", about_advice(key, EVENT_KEYS)),
@@ -121,7 +132,7 @@ fn about(file: &SchemaFile, folder: &ContractFolder) -> Vec<Problem> {
     }
     for (key, example) in [("outcome", "note"), ("personal", "email")] {
         if about.get(key).is_some_and(|list| !list.as_array().is_some_and(|all| all.iter().all(Value::is_string))) {
-            problems.push((
+            problems.push(Problem::new(
                 NAME,
                 format!("/x-event/{key}"),
                 format!("write x-event.{key} as a list, such as [{example:?}]"),
@@ -129,7 +140,7 @@ fn about(file: &SchemaFile, folder: &ContractFolder) -> Vec<Problem> {
         }
     }
     for (pointer, role) in names(&file.schema, "/x-event/outcome").filter(|(_, role)| !OUTCOMES.contains(role)) {
-        problems.push((NAME, pointer, format!("`{role}` is no outcome: {}", about_advice(role, OUTCOMES))));
+        problems.push(Problem::new(NAME, pointer, format!("`{role}` is no outcome: {}", about_advice(role, OUTCOMES))));
     }
     // A stream may still hold the fields of older versions.
     let versions = folder.schemas.iter().filter(|other| other.event == file.event);
@@ -140,11 +151,15 @@ fn about(file: &SchemaFile, folder: &ContractFolder) -> Vec<Problem> {
         let last = name.rsplit('.').next().unwrap_or(name);
         if !has_unlisted_fields || nearest(last, known.iter().copied()).is_some() {
             let advice = advice(last, known.iter().copied());
-            problems.push((NAME, pointer, format!("x-event.personal names `{name}`, which is no field: {advice}")));
+            problems.push(Problem::new(
+                NAME,
+                pointer,
+                format!("x-event.personal names `{name}`, which is no field: {advice}"),
+            ));
         }
     }
     if !about["undone_by"].is_null() && !about["undone_by"].is_string() {
-        problems.push((
+        problems.push(Problem::new(
             NAME,
             "/x-event/undone_by".to_owned(),
             "write x-event.undone_by as one <domain>.<event>".to_owned(),
@@ -154,7 +169,7 @@ fn about(file: &SchemaFile, folder: &ContractFolder) -> Vec<Problem> {
     let events: BTreeSet<&str> = folder.events().into_iter().map(|(event, _)| event).collect();
     if let Some(undo) = undo.filter(|undo| !events.contains(undo)) {
         let problem = format!("x-event.undone_by names `{undo}`, which has no schema: {}", advice(undo, events));
-        problems.push((NAME, "/x-event/undone_by".to_owned(), problem));
+        problems.push(Problem::new(NAME, "/x-event/undone_by".to_owned(), problem));
     }
     problems
 }
@@ -176,11 +191,11 @@ fn words(root: &Value) -> Vec<Problem> {
         let is_described = |name: &str| schema["propertyNames"].is_object() || described().any(|field| field == name);
         for (place, name) in names(schema, "/required").filter(|(_, name)| !is_described(name)) {
             let problem = format!("`{name}` is required, and is not in `properties`: {}", advice(name, described()));
-            problems.push((NAME, format!("{pointer}{place}"), problem));
+            problems.push(Problem::new(NAME, format!("{pointer}{place}"), problem));
         }
         let format = schema["format"].as_str().filter(|_| schema["type"] == "string");
         if let Some((format, meant)) = format.zip(format.and_then(keywords::meant_format)) {
-            problems.push((
+            problems.push(Problem::new(
                 NAME,
                 format!("{pointer}/format"),
                 format!("`{format}` is no format: did you mean `{meant}`?"),
@@ -192,7 +207,7 @@ fn words(root: &Value) -> Vec<Problem> {
         for key in keys(schema) {
             if let Some(meant) = keywords::meant(key) {
                 let problem = format!("unknown keyword `{key}`: did you mean `{meant}`?");
-                problems.push((KEY, format!("{pointer}/{key}"), problem));
+                problems.push(Problem::new(KEY, format!("{pointer}/{key}"), problem));
             }
         }
     }

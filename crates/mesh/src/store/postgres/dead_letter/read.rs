@@ -90,7 +90,7 @@ pub(crate) async fn show(pool: &PgPool, id: i64) -> sqlx::Result<Option<Details>
         payload: Payload::of(row.payload),
         build: row.build,
         waits_for,
-        behind_count: behind.first().map_or(0, |first| first.1),
+        behind_count: behind.first().map_or(0, |(_, count)| *count),
         behind: behind.into_iter().map(|(event, _)| event).collect(),
         can_be_redriven: true,
     }))
