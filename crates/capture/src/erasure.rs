@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use crate::personal::tokens;
-pub use call::{Answer, Call, Messages, Plan, Scope, Step};
+pub use call::{Answer, Call, ErasureStep, Messages, Plan, Scope};
 pub use search::Search;
 pub use sightings::{Sightings, Similar};
 
@@ -138,7 +138,7 @@ pub fn text_of(message: &envelope::RawMessage) -> Vec<u8> {
 /// The searchable text of JSON that the runtime wrote: its strings. One of its numbers, such as a stream sequence, could equal a
 /// customer number.
 pub fn strings_of(json: &[u8]) -> Vec<u8> {
-    let strings = tokens::scan(json, &BTreeSet::new()).into_iter().filter(|it| it.kind == tokens::Kind::String);
+    let strings = tokens::scan(json, &BTreeSet::new()).into_iter().filter(|it| it.kind == tokens::TokenKind::String);
     Vec::from_iter(strings.map(|token| token.text().into_bytes())).join(&0)
 }
 

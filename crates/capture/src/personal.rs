@@ -17,7 +17,7 @@ pub(crate) use needle::pieces;
 pub use needle::{BadValue, Needle};
 use reading::{Reading, folded, is_space};
 pub(crate) use resemblance::Resemblance;
-use tokens::Kind;
+use tokens::TokenKind;
 
 /// A value of this many bytes is found even inside a word. A shorter one would turn up there by chance.
 pub(crate) const DISTINCTIVE_BYTES: usize = 8;
@@ -79,7 +79,7 @@ impl PersonalValues {
             let text = token.text();
             // A map may be keyed by addresses or ids, which no field is named like.
             let is_identity = || text.find('@').is_some_and(|at| at > 0) || Uuid::try_parse(&text).is_ok();
-            if token.is_value() || (token.kind == Kind::Name && is_identity()) {
+            if token.is_value() || (token.kind == TokenKind::Name && is_identity()) {
                 self.insert(&text);
             }
         }

@@ -14,7 +14,7 @@ use hmac::{Hmac, KeyInit, Mac};
 use sha2::Sha256;
 use uuid::Uuid;
 
-use crate::personal::tokens::{self, Kind};
+use crate::personal::tokens::{self, TokenKind};
 use crate::personal::{DISTINCTIVE_BYTES, PersonalValues, Scope};
 use crate::{Flow, StoredEvent, state};
 use rewrite::Rewriter;
@@ -61,7 +61,7 @@ impl Pseudonyms {
         let is_left =
             |name: String| values.recognises(&name) && values.replace(&name, Scope::Name, |_| String::new()) == name;
         let mut tokens = documents.iter().flat_map(|json| tokens::scan(json, &self.fields));
-        values.iter().next().is_some() && tokens.any(|token| token.kind == Kind::Name && is_left(token.text()))
+        values.iter().next().is_some() && tokens.any(|token| token.kind == TokenKind::Name && is_left(token.text()))
     }
 
     fn values_in(&self, documents: &[Vec<u8>]) -> PersonalValues {

@@ -13,7 +13,7 @@ use crate::protocol::{Description, Reply, Request};
 use crate::silent::SilentRequest;
 use crate::{Delivery, Ending, Flow, StoredEvent, Turn};
 pub use plan::inputs;
-use plan::{Action, Step};
+use plan::{Action, PlannedStep};
 use schedule::Schedule;
 
 /// A flow that takes more steps is treated as an endless loop.
@@ -169,7 +169,7 @@ struct Run<'a, S> {
 }
 
 impl<S: Sandbox> Run<'_, S> {
-    async fn take(&mut self, step: Step) -> Result<(), RunError<S::Error>> {
+    async fn take(&mut self, step: PlannedStep) -> Result<(), RunError<S::Error>> {
         let Some(event) = step.event_in(self.captured, &self.replayed.flow).cloned() else { return Ok(()) };
         if let Some(parked) = self.still_parked(&step, &event) {
             self.replayed.flow.deliveries.push(parked);
@@ -199,7 +199,7 @@ impl<S: Sandbox> Run<'_, S> {
         }
         if step.action != Action::Repeat {
             let name = if step.action == Action::Deliver { step.name } else { crate::order::publishing_turn(&event) };
-            let Step { event, service, .. } = step;
+            let PlannedStep { event, service, .. } = step;
             self.replayed.flow.turns.push(Turn { event, service, name, position: self.replayed.steps.len() });
         }
         self.collect(false).await.map(drop)
@@ -225,7 +225,7 @@ impl<S: Sandbox> Run<'_, S> {
 
     /// The captured delivery, if it was parked behind a failure of its key that this replay has not removed. A sandbox would
     /// run it, because it parks no retry and keeps no order between subscribers.
-    fn still_parked(&self, step: &Step, event: &StoredEvent) -> Option<Delivery> {
+    fn still_parked(&self, step: &PlannedStep, event: &StoredEvent) -> Option<Delivery> {
         let is_behind = |it: &Delivery| it.ending == Ending::Parked && it.reason.as_deref() == Some("behind");
         let captured = self.captured.delivery(&step.service, &step.name, step.event)?;
         if !self.follows_capture || step.action != Action::Deliver || !is_behind(captured) {
@@ -241,7 +241,7 @@ impl<S: Sandbox> Run<'_, S> {
         (has_blocker(&self.replayed.flow) || !has_blocker(self.captured)).then(|| captured.clone())
     }
 
-    fn request(&self, step: &Step, event: &StoredEvent, again: bool) -> Request {
+    fn request(&self, step: &PlannedStep, event: &StoredEvent, again: bool) -> Request {
         let event = Box::new(event.clone());
         if step.action == Action::Redo {
             return Request::Redo(event);
@@ -252,7 +252,7 @@ impl<S: Sandbox> Run<'_, S> {
     }
 
     /// Asks the service to redo the transaction that published `event`, or else injects all events of that transaction.
-    async fn publish(&mut self, step: &Step, event: &StoredEvent) -> Result<(), RunError<S::Error>> {
+    async fn publish(&mut self, step: &PlannedStep, event: &StoredEvent) -> Result<(), RunError<S::Error>> {
         if self.replayed.flow.event(event.id()).is_some() {
             // A service that was killed had committed it.
             return Ok(());
@@ -276,7 +276,7 @@ impl<S: Sandbox> Run<'_, S> {
         Ok(())
     }
 
-    async fn deliver(&mut self, step: &Step, request: Request) -> Result<(), RunError<S::Error>> {
+    async fn deliver(&mut self, step: &PlannedStep, request: Request) -> Result<(), RunError<S::Error>> {
         let delivery: Delivery = match self.sandbox.ask(&step.service, request).await.map_err(RunError::Sandbox)? {
             Reply::Delivered(delivery) => delivery,
             Reply::Failed(why) => return Err(RunError::Step(step.service.clone(), why)),

@@ -29,7 +29,7 @@ pub(crate) struct Content {
 }
 
 /// One way in which a step went.
-pub(crate) struct Outcome {
+pub(crate) struct StepResult {
     /// The content after it.
     pub(crate) to: usize,
     pub(crate) task: Task,
@@ -46,11 +46,11 @@ pub(crate) struct Outcome {
 #[derive(Default)]
 pub(crate) struct Outcomes {
     /// One for each result of its outside call, or else one unless it was declined.
-    pub(crate) all: Vec<Rc<Outcome>>,
+    pub(crate) all: Vec<Rc<StepResult>>,
     pub(crate) calls_outside: bool,
     pub(crate) declined: Option<String>,
     /// Its outcome, if it counts as declined only because it published nothing.
-    pub(crate) silent: Option<Rc<Outcome>>,
+    pub(crate) silent: Option<Rc<StepResult>>,
 }
 
 pub(crate) struct Executor<'a> {
@@ -144,7 +144,8 @@ impl<'a> Executor<'a> {
     pub(crate) fn changes(&self, service: &str, table: &str) -> Vec<(Snapshot, Snapshot)> {
         let mut changes = Vec::new();
         for ((from, _), outcomes) in &self.outcomes {
-            let writes = |it: &&Rc<Outcome>| it.task.service == service && it.changed.iter().any(|name| name == table);
+            let writes =
+                |it: &&Rc<StepResult>| it.task.service == service && it.changed.iter().any(|name| name == table);
             for outcome in outcomes.all.iter().filter(writes) {
                 changes.push((self.contents[*from].snapshot.clone(), self.contents[outcome.to].snapshot.clone()));
             }
@@ -203,7 +204,7 @@ impl<'a> Executor<'a> {
         step: Step,
         task: Task,
         Ran { snapshot, events, changed, delivery, error }: Ran,
-    ) -> anyhow::Result<Rc<Outcome>> {
+    ) -> anyhow::Result<Rc<StepResult>> {
         let mut deliveries = earlier.to_vec();
         if task.is_delivery {
             deliveries.push(step);
@@ -240,6 +241,6 @@ impl<'a> Executor<'a> {
         if to == self.contents.len() {
             self.contents.push(Content { snapshot, scheduled, due_in: events.due_in, deliveries });
         }
-        Ok(Rc::new(Outcome { to, task, published: events.published, keeps_ids, changed, delivery, problem }))
+        Ok(Rc::new(StepResult { to, task, published: events.published, keeps_ids, changed, delivery, problem }))
     }
 }

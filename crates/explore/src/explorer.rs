@@ -20,12 +20,12 @@ use crate::calls::is_give_up;
 use crate::checks::Checks;
 use crate::database::Snapshot;
 use crate::events::Ids;
-use crate::executor::{Executor, Outcome};
+use crate::executor::{Executor, StepResult};
 use crate::interleaving::{Interleaving, Trace};
 use crate::precedence::StreamOrder;
 use crate::rows::{Tables, Values};
 use crate::runner::{Runner, Snapshots};
-use crate::search::{Choice, Kind, System, Taken, Verdict};
+use crate::search::{Choice, HandlerId, System, Taken, Verdict};
 use crate::sequence::Dependencies;
 use crate::steps::{Action, History, Step, Steps};
 use columns::Columns;
@@ -83,7 +83,7 @@ struct Transition {
     /// The deliveries of those.
     deliveries: Vec<Step>,
     /// None where the step's outside call keeps failing.
-    outcome: Option<Rc<Outcome>>,
+    outcome: Option<Rc<StepResult>>,
 }
 
 pub(crate) struct Explorer<'a> {
@@ -267,7 +267,7 @@ impl<'a> Explorer<'a> {
         })
     }
 
-    fn transition(&mut self, from: usize, step: Step, outcome: &Rc<Outcome>) -> anyhow::Result<Transition> {
+    fn transition(&mut self, from: usize, step: Step, outcome: &Rc<StepResult>) -> anyhow::Result<Transition> {
         let mut history = self.states[from].history.clone();
         let events = &mut self.executor.steps.events;
         let published = if outcome.keeps_ids || matches!(step.action, Action::Input(_)) {
@@ -304,7 +304,7 @@ impl<'a> Explorer<'a> {
         }
         let transitions = outcomes.all.iter().map(|outcome| self.transition(from, step, outcome));
         let mut transitions = transitions.collect::<anyhow::Result<Vec<_>>>()?;
-        let gives_up = |outcome: &Rc<Outcome>| outcome.task.call.as_ref().is_some_and(is_give_up);
+        let gives_up = |outcome: &Rc<StepResult>| outcome.task.call.as_ref().is_some_and(is_give_up);
         let lacks_result = outcomes.all.iter().all(gives_up);
         // Two failing calls leave open what each of them does.
         let may_keep_failing = state.history.failing.is_empty() && !outcomes.all.iter().any(gives_up);
@@ -332,7 +332,7 @@ impl<'a> Explorer<'a> {
     }
 
     /// The subscriber of a step and the result of its outside call, without generated values. None if it makes no call.
-    fn call_of(&self, Outcome { task, .. }: &Outcome) -> Option<String> {
+    fn call_of(&self, StepResult { task, .. }: &StepResult) -> Option<String> {
         let result = self.values.text(&capture::state::to_json(task.call.as_ref()?));
         Some(format!(
             "{}/{} {} {result}",
@@ -368,13 +368,13 @@ impl System for Explorer<'_> {
     type State = State;
     type Step = Step;
 
-    fn kind_of(Step { action, service }: Step) -> Kind {
+    fn handler_of(Step { action, service }: Step) -> HandlerId {
         let handler = match action {
             Action::Fire { .. } => 0,
             Action::Input(input) => 1 + 2 * input,
             Action::Deliver { subscriber, .. } => 2 + 2 * subscriber,
         };
-        Kind { service, handler }
+        HandlerId { service, handler }
     }
 
     fn steps(&self, state: &State) -> Vec<Step> {

@@ -6,7 +6,7 @@ use serde::Serialize;
 use serde_json::Value;
 
 use crate::events::{first_versions, name_of};
-use crate::executor::Outcome;
+use crate::executor::StepResult;
 use crate::runner::Task;
 use crate::search::Choice;
 use crate::steps::{Step, Steps};
@@ -47,7 +47,7 @@ impl Interleaving {
     }
 
     /// Adds a step. One without an outcome is a delivery whose call keeps failing.
-    pub(crate) fn add(&mut self, steps: &Steps, step: Step, published: &[usize], outcome: Option<&Outcome>) {
+    pub(crate) fn add(&mut self, steps: &Steps, step: Step, published: &[usize], outcome: Option<&StepResult>) {
         if let Some(outcome) = outcome {
             let published = Vec::from_iter(published.iter().map(|event| steps.events[*event].clone()));
             return self.add_taken(&outcome.task, &published, outcome.delivery.as_ref(), outcome.problem.is_some());

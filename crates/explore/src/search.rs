@@ -23,7 +23,7 @@ pub(crate) type Choice<Step> = (Step, usize);
 
 /// What the steps that run the same code have in common.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Kind {
+pub(crate) struct HandlerId {
     pub(crate) service: usize,
     /// Numbers the service's handlers.
     pub(crate) handler: usize,
@@ -34,7 +34,7 @@ pub(crate) trait System {
     type State: Clone + Eq + Hash;
     type Step: Copy + Ord + Hash;
 
-    fn kind_of(step: Self::Step) -> Kind;
+    fn handler_of(step: Self::Step) -> HandlerId;
 
     /// The steps that can be tried next.
     fn steps(&self, state: &Self::State) -> Vec<Self::Step>;
@@ -86,9 +86,9 @@ type Visit<S> = (<S as System>::State, Vec<<S as System>::Step>);
 /// The kinds of steps that each kind was seen to enable.
 #[derive(Default)]
 struct Influence {
-    direct: BTreeSet<(Kind, Kind)>,
+    direct: BTreeSet<(HandlerId, HandlerId)>,
     /// The services in which a step may lead to a step, also through others.
-    reached: BTreeMap<Kind, BTreeSet<usize>>,
+    reached: BTreeMap<HandlerId, BTreeSet<usize>>,
 }
 
 struct Search<'a, S: System> {
@@ -135,7 +135,7 @@ impl Interleavings {
 }
 
 impl Influence {
-    fn learn(&mut self, cause: Kind, enabled: Kind) {
+    fn learn(&mut self, cause: HandlerId, enabled: HandlerId) {
         let mut has_grown = self.direct.insert((cause, enabled));
         while std::mem::take(&mut has_grown) {
             for (cause, enabled) in &self.direct {
@@ -149,11 +149,11 @@ impl Influence {
     }
 
     /// The sets of services to which the steps of no other service can lead, the smallest first.
-    fn persistent_sets(&self, steps: &[Kind]) -> Vec<Vec<usize>> {
+    fn persistent_sets(&self, steps: &[HandlerId]) -> Vec<Vec<usize>> {
         let mut sets: Vec<Vec<usize>> = Vec::new();
         for service in BTreeSet::from_iter(steps.iter().map(|kind| kind.service)) {
             let mut set = vec![service];
-            let feeds = |kind: &Kind, set: &[usize]| {
+            let feeds = |kind: &HandlerId, set: &[usize]| {
                 !set.contains(&kind.service)
                     && self.reached.get(kind).is_some_and(|to| set.iter().any(|it| to.contains(it)))
             };
@@ -188,14 +188,14 @@ impl<S: System> Search<'_, S> {
         let (state, asleep) = &visit;
         let mut walked = asleep.clone();
         let mut interleavings = Interleavings::default();
-        for set in self.influence.persistent_sets(&Vec::from_iter(possible.iter().copied().map(S::kind_of))) {
-            let is_in_set = |step: &S::Step| set.contains(&S::kind_of(*step).service);
+        for set in self.influence.persistent_sets(&Vec::from_iter(possible.iter().copied().map(S::handler_of))) {
+            let is_in_set = |step: &S::Step| set.contains(&S::handler_of(*step).service);
             let steps = Vec::from_iter(possible.iter().copied().filter(|it| is_in_set(it) && !walked.contains(it)));
             let share = share / steps.len().max(1) as f64;
             for (step, number) in steps.into_iter().zip(0..) {
                 // A step wakes those of its own service, whose results it may change.
                 let mut asleep = walked.clone();
-                asleep.retain(|other| S::kind_of(*other).service != S::kind_of(step).service);
+                asleep.retain(|other| S::handler_of(*other).service != S::handler_of(step).service);
                 asleep.sort_unstable();
                 let progress = (done + share * f64::from(number), share);
                 if let Some(further) = self.follow((state, &possible), step, &asleep, progress).await? {
@@ -247,7 +247,7 @@ impl<S: System> Search<'_, S> {
             }
             let steps = self.system.steps(&next);
             for enabled in steps.iter().filter(|it| !possible.contains(it)) {
-                self.influence.learn(S::kind_of(step), S::kind_of(*enabled));
+                self.influence.learn(S::handler_of(step), S::handler_of(*enabled));
             }
             let visit = (next, asleep.to_vec());
             let sum = interleavings.get_or_insert_with(Interleavings::default);

@@ -6,7 +6,7 @@ use envelope::headers;
 use uuid::Uuid;
 
 use crate::event::{RecordedEvent, display_name};
-use crate::kinds::Kind;
+use crate::kinds::FlowKind;
 
 pub(crate) fn several_ends(ended_with: &[String]) -> Option<String> {
     let names: Vec<String> = ended_with.iter().map(|event| display_name(event)).collect();
@@ -15,7 +15,7 @@ pub(crate) fn several_ends(ended_with: &[String]) -> Option<String> {
 
 /// A key may run through a flow again, so each entry event allows one end. So does each event that is expected after an
 /// end, unless it is only an undo. `count_of` counts the flow's events of a name.
-pub(crate) fn repeated_end(kind: &Kind, end: &str, count: u64, count_of: impl Fn(&str) -> u64) -> Option<String> {
+pub(crate) fn repeated_end(kind: &FlowKind, end: &str, count: u64, count_of: impl Fn(&str) -> u64) -> Option<String> {
     let permits = kind.after_end.iter().filter(|it| **it != kind.flow.entry && !kind.undos.contains(*it));
     let allowed = count_of(&kind.flow.entry).max(1) + permits.map(|event| count_of(event)).sum::<u64>();
     (count > allowed && !kind.after_end.contains(end))

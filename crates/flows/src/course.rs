@@ -8,7 +8,7 @@ mod rests;
 use envelope::ids;
 use uuid::Uuid;
 
-use crate::kinds::Kind;
+use crate::kinds::FlowKind;
 use crate::timeline_event::TimelineEvent;
 use rests::Rests;
 
@@ -35,7 +35,7 @@ pub(crate) struct Course {
 }
 
 impl Course {
-    pub(crate) fn of(kind: &Kind, flow_id: Uuid, events: &[TimelineEvent]) -> Self {
+    pub(crate) fn of(kind: &FlowKind, flow_id: Uuid, events: &[TimelineEvent]) -> Self {
         let entry = events.iter().find(|event| event.qualified_name() == kind.flow.entry);
         let is_own = |key: &str| entry.is_some_and(|entry| entry.key == key) || ids::is_flow_of(flow_id, key);
         let mut course = Self::default();
@@ -67,7 +67,7 @@ impl Course {
     }
 
     /// Adds an end. After a permit, or after ends that are expected only later, it replaces those before it.
-    pub(crate) fn end(&mut self, kind: &Kind, end: &str, at: usize) {
+    pub(crate) fn end(&mut self, kind: &FlowKind, end: &str, at: usize) {
         self.reopen(kind);
         self.ends.retain(|earlier| !kind.after_end.contains(earlier));
         self.first_end.get_or_insert(at);
@@ -82,7 +82,7 @@ impl Course {
     }
 
     /// Begins a new round at the permit, if there is one.
-    fn reopen(&mut self, kind: &Kind) {
+    fn reopen(&mut self, kind: &FlowKind) {
         let Some(permit) = self.permit.take() else { return };
         if !self.has_failed_end(kind) {
             self.since_success = permit;
@@ -92,7 +92,7 @@ impl Course {
     }
 
     /// Whether an event was under way when the flow ended, and so is of a path that the flow has left.
-    fn is_overtaken(&self, kind: &Kind, events: &[TimelineEvent], event: &TimelineEvent) -> bool {
+    fn is_overtaken(&self, kind: &FlowKind, events: &[TimelineEvent], event: &TimelineEvent) -> bool {
         let Some(end) = self.first_end.filter(|_| !self.ends.is_empty()) else { return false };
         let cause = events[..end].iter().find(|earlier| Some(earlier.id) == event.caused_by);
         !kind.after_end.contains(event.qualified_name())
@@ -109,13 +109,13 @@ impl Course {
     }
 
     /// Whether it has ended, and only with setbacks.
-    pub(crate) fn has_failed_end(&self, kind: &Kind) -> bool {
+    pub(crate) fn has_failed_end(&self, kind: &FlowKind) -> bool {
         !self.ends.is_empty() && self.ends.iter().all(|end| kind.setbacks.contains(end))
     }
 
     /// Whether the latest round has a setback. A refund that is expected after an end does not change how the flow has
     /// ended.
-    pub(crate) fn is_set_back(&self, kind: &Kind, events: &[TimelineEvent]) -> bool {
+    pub(crate) fn is_set_back(&self, kind: &FlowKind, events: &[TimelineEvent]) -> bool {
         let is_setback = |(at, event): (usize, &TimelineEvent)| {
             let name = event.qualified_name();
             let is_sequel = self.first_end.is_some_and(|end| end < at) && kind.after_end.contains(name);

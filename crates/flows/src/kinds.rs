@@ -17,7 +17,7 @@ use setbacks::{compensations, events_of, setbacks};
 /// The kinds of flows, prepared once for any number of timelines.
 #[derive(Debug, Clone, Default)]
 pub struct Kinds {
-    kinds: Vec<Kind>,
+    kinds: Vec<FlowKind>,
     declared: Vec<Flow>,
     pub(crate) services: Vec<ServiceEntry>,
     pub(crate) roles: Roles,
@@ -28,7 +28,7 @@ pub struct Kinds {
 
 /// One kind of flow.
 #[derive(Debug, Clone)]
-pub(super) struct Kind {
+pub(super) struct FlowKind {
     pub(super) flow: Flow,
     /// Failures, compensations, and ends that only these lead to.
     pub(super) setbacks: BTreeSet<String>,
@@ -89,7 +89,7 @@ impl Kinds {
     }
 
     /// The kind that this event begins.
-    pub(super) fn begun_by(&self, event: &str) -> Option<&Kind> {
+    pub(super) fn begun_by(&self, event: &str) -> Option<&FlowKind> {
         self.kinds.iter().find(|kind| kind.flow.entry == event)
     }
 
@@ -112,7 +112,7 @@ impl Kinds {
         entries.iter().map(flow).collect()
     }
 
-    fn kind_of(&self, mut flow: Flow) -> Kind {
+    fn kind_of(&self, mut flow: Flow) -> FlowKind {
         let services = &self.services;
         let mut shared_ends = BTreeSet::new();
         if flow.terminal.is_empty() {
@@ -123,7 +123,7 @@ impl Kinds {
             shared_ends.extend(flow.terminal.iter().filter(is_shared).cloned());
         }
         let setbacks = setbacks(&flow, services, &self.graph);
-        Kind {
+        FlowKind {
             compensations: compensations(&flow, &self.graph, &setbacks),
             prospects: Prospects::new(&flow, &setbacks, services, &self.graph),
             failures: self.graph.failures.clone(),
@@ -137,7 +137,7 @@ impl Kinds {
     }
 }
 
-impl Kind {
+impl FlowKind {
     /// Whether a step, declared or implied, names this event.
     pub(super) fn has_step_with(&self, event: &str) -> bool {
         let mut steps = self.flow.steps.iter().chain(self.compensations.iter().flatten());

@@ -8,7 +8,7 @@ use serde::Serialize;
 use uuid::Uuid;
 
 use super::course::Course;
-use super::kinds::{Kind, openers};
+use super::kinds::{FlowKind, openers};
 use super::lineage::Lineage;
 use super::matching::{Matching, Part, Rule};
 use super::timeline_event::TimelineEvent;
@@ -36,19 +36,19 @@ impl Expected {
     }
 
     /// Whether a step of the flow's declaration has opened it, and not only an `undone_by`.
-    pub(crate) fn is_declared(&self, kind: &Kind) -> bool {
+    pub(crate) fn is_declared(&self, kind: &FlowKind) -> bool {
         kind.flow.steps.iter().any(|step| step.expect == self.expect && openers(step).eq(&self.because_of))
     }
 
     /// Whether it spans the whole flow, and so only sets its deadline.
-    pub(crate) fn is_deadline(&self, kind: &Kind) -> bool {
+    pub(crate) fn is_deadline(&self, kind: &FlowKind) -> bool {
         self.because_of == [kind.flow.entry.as_str()] && self.expect.iter().all(|event| kind.is_terminal(event))
     }
 }
 
 /// A flow at one moment.
 pub(crate) struct Progress<'a> {
-    pub(crate) kind: &'a Kind,
+    pub(crate) kind: &'a FlowKind,
     pub(crate) course: &'a Course,
     pub(crate) flow_id: Uuid,
     pub(crate) events: &'a [TimelineEvent],

@@ -7,7 +7,7 @@ use envelope::Timestamp;
 use serde::Serialize;
 
 use super::course::Course;
-use super::kinds::Kind;
+use super::kinds::FlowKind;
 use super::progress::Expected;
 use super::timeline_event::TimelineEvent;
 
@@ -70,7 +70,7 @@ impl fmt::Display for FlowState {
 
 /// The state at `now` of a flow with these events and open steps.
 pub(super) fn of(
-    kind: &Kind,
+    kind: &FlowKind,
     course: &Course,
     events: &[TimelineEvent],
     expected: &[Expected],
@@ -95,7 +95,12 @@ pub(super) fn of(
 }
 
 /// The time until the deadline of a flow's latest round; negative when it has passed.
-pub(super) fn deadline_in_ms(kind: &Kind, course: &Course, events: &[TimelineEvent], now: Timestamp) -> Option<i64> {
+pub(super) fn deadline_in_ms(
+    kind: &FlowKind,
+    course: &Course,
+    events: &[TimelineEvent],
+    now: Timestamp,
+) -> Option<i64> {
     let deadline = i64::try_from(kind.flow.deadline()?.as_millis()).ok()?;
     Some(deadline.saturating_sub(now.unix_millis() - events.get(course.round)?.time.unix_millis()))
 }

@@ -13,7 +13,7 @@ use uuid::Uuid;
 use super::anomaly;
 use super::course::Course;
 use super::event::{RecordedEvent, service_of};
-use super::kinds::{Kind, Kinds};
+use super::kinds::{FlowKind, Kinds};
 use super::lineage::Lineage;
 use super::matching::{Matching, Rule};
 use super::occurrence::{Occurrence, fold};
@@ -97,12 +97,12 @@ impl Timeline {
     }
 
     /// The kind that its first entry event begins.
-    pub(crate) fn kind_in<'k>(&self, kinds: &'k Kinds) -> Option<&'k Kind> {
+    pub(crate) fn kind_in<'k>(&self, kinds: &'k Kinds) -> Option<&'k FlowKind> {
         self.events.iter().find_map(|event| kinds.begun_by(event.qualified_name()))
     }
 
     /// Sets all that depends on the flow's kind.
-    fn follow(&mut self, kind: &Kind, occurrences: &[Occurrence], elsewhere: &[RecordedEvent], now: Timestamp) {
+    fn follow(&mut self, kind: &FlowKind, occurrences: &[Occurrence], elsewhere: &[RecordedEvent], now: Timestamp) {
         let events = &self.events;
         let scheduled = occurrences.iter().zip(events).filter(|(it, _)| it.event.metadata.is_scheduled());
         let scheduled: BTreeSet<u64> = scheduled.map(|(_, event)| event.first_sequence()).collect();
@@ -258,7 +258,7 @@ fn missing_cause(event: &TimelineEvent) -> Option<String> {
 }
 
 /// The ends that recur about one key. A flow that fans out may end once for each of its keys.
-fn repeated_ends(kind: &Kind, events: &[TimelineEvent]) -> Vec<String> {
+fn repeated_ends(kind: &FlowKind, events: &[TimelineEvent]) -> Vec<String> {
     let mut names: HashMap<&str, u64> = HashMap::new();
     let mut ends: BTreeMap<(&str, &str), u64> = BTreeMap::new();
     for event in events {

@@ -176,7 +176,7 @@ pub mod remote {
     #[cfg(feature = "cron")]
     pub use crate::handler::cron::check_schedule;
     pub use crate::handler::failure::Thrown;
-    pub use crate::handler::kind::{Kind, Mode};
+    pub use crate::handler::kind::{HandlerKind, Mode};
     pub use crate::handler::options::Options;
     pub use crate::sidecar::handler::health::{Condition, HealthCheck, ProgramHealth};
     #[cfg(feature = "cron")]

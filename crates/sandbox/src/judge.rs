@@ -15,7 +15,7 @@ use sagamesh_contracts::flow::Flow as Declaration;
 use uuid::Uuid;
 
 use crate::teams::{Teams, events_of};
-pub use needs::Kind;
+pub use needs::FlowKind;
 
 /// How the [`state`](Judge::state) of a finished flow begins.
 pub const FINISHED_WITH: &str = "finished with ";
@@ -30,14 +30,14 @@ pub struct Judge {
     /// The other teams' services that the run lacks.
     pub teams: Teams,
     /// The kinds that have an end.
-    ending_kinds: Vec<Kind>,
+    ending_kinds: Vec<FlowKind>,
 }
 
 /// One of the flows whose events a [`Flow`] holds.
 #[derive(Debug)]
 pub struct Judged<'a> {
     /// The kind of flow by which it is judged.
-    pub kind: &'a Kind,
+    pub kind: &'a FlowKind,
     /// Its events, and the steps that it still waits for.
     pub timeline: Timeline,
     /// Where it rests, and whether its ends differ or repeat.
@@ -79,7 +79,7 @@ impl Judge {
         let can_be_judged =
             |flow: &&Declaration| !flow.terminal.is_empty() || !flow.steps.is_empty() || !roles.rests.is_empty();
         let with_ends = kinds.flows().filter(can_be_judged);
-        let ending_kinds = with_ends.map(|flow| Kind::new(flow, &catalogue, kinds.graph())).collect();
+        let ending_kinds = with_ends.map(|flow| FlowKind::new(flow, &catalogue, kinds.graph())).collect();
         Self { catalogue, kinds, teams: Teams::default(), ending_kinds }
     }
 

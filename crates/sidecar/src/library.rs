@@ -6,14 +6,14 @@ use futures_util::future::BoxFuture;
 use reqwest::header::CONTENT_TYPE;
 use sagamesh::Failure;
 use sagamesh::remote::{
-    Answer, Kind, Library, Mode, Post, Program, ProgramHealth, RemoteCron, RemoteOperation, RemoteSubscriber,
+    Answer, HandlerKind, Library, Mode, Post, Program, ProgramHealth, RemoteCron, RemoteOperation, RemoteSubscriber,
     RouteRequest,
 };
 use serde_json::value::RawValue;
 
 use crate::declared::Schemas;
 use crate::hints::Hints;
-use crate::subscribers::{Cron, Operation, Step, Subscriber, Subscribers};
+use crate::subscribers::{Cron, Operation, SagaStep, Subscriber, Subscribers};
 use crate::webhook::{Webhook, below};
 
 /// How much of a route's refusal is quoted.
@@ -69,16 +69,16 @@ impl Program for LibraryProgram {
 }
 
 /// The kind of a subscriber that the library serves.
-pub(crate) fn kind(declared: &Subscribers, subscriber: &Subscriber) -> Kind {
+pub(crate) fn kind(declared: &Subscribers, subscriber: &Subscriber) -> HandlerKind {
     match (&subscriber.step, subscriber.mode) {
-        (Some(Step { saga, key, has_transaction }), _) => Kind::LibraryStep {
+        (Some(SagaStep { saga, key, has_transaction }), _) => HandlerKind::LibraryStep {
             saga: leak(saga),
             version: declared.sagas.iter().find(|it| it.name == *saga).map_or(1, |saga| saga.version),
             key: key.as_deref().map(leak),
             has_transaction: *has_transaction,
         },
-        (None, Mode::Reply) => Kind::LibraryCall,
-        (None, Mode::Claim) => Kind::LibraryClaim,
+        (None, Mode::Reply) => HandlerKind::LibraryCall,
+        (None, Mode::Claim) => HandlerKind::LibraryClaim,
     }
 }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use cli_base::outcome::Failure;
 use reqwest::Url;
-use sagamesh::remote::{Kind, Library, Mode, ProgramHealth, RemoteOffer, RemoteSubscriber, Transport};
+use sagamesh::remote::{HandlerKind, Library, Mode, ProgramHealth, RemoteOffer, RemoteSubscriber, Transport};
 use sagamesh::{Policy, Table};
 use serde_json::Value;
 
@@ -73,7 +73,7 @@ pub(crate) fn read(service: &str, variable: impl Fn(&str) -> Option<String>) -> 
         if declared.is_of_library(&subscriber) {
             of_library.push(sender.remote(library::kind(&declared, &subscriber), subscriber)?);
         } else {
-            subscribers.push(sender.remote(Kind::Webhook(subscriber.mode), subscriber)?);
+            subscribers.push(sender.remote(HandlerKind::Webhook(subscriber.mode), subscriber)?);
         }
     }
     let tables = std::mem::take(&mut declared.tables).into_iter().map(table).collect();
@@ -96,7 +96,7 @@ fn table(CapturedTable { name, keys, personal, as_found }: CapturedTable) -> Tab
 }
 
 impl Sender {
-    fn remote(&self, kind: Kind, subscriber: Subscriber) -> anyhow::Result<RemoteSubscriber> {
+    fn remote(&self, kind: HandlerKind, subscriber: Subscriber) -> anyhow::Result<RemoteSubscriber> {
         let Subscriber { name, event, older_majors, address, publishes, mode, options, .. } = subscriber;
         // Any other subscriber may answer with whatever it likes, such as a provider's own JSON.
         let expects_events = mode == Mode::Reply && !publishes.is_empty();

@@ -21,7 +21,7 @@ use serde::Deserialize;
 use serde_json::Value;
 use toml::Spanned;
 
-pub use library::{Cron, Operation, PROTOCOL, Requests, Saga, Step};
+pub use library::{Cron, Operation, PROTOCOL, Requests, Saga, SagaStep};
 use library::{CronTable, OperationTable, SagaTable};
 pub use roles::Offered;
 use roles::RolesTable;
@@ -91,7 +91,7 @@ pub struct Subscriber {
     /// The personal fields of its call's result.
     pub(crate) personal: Vec<String>,
     /// Present if it is a step of a saga.
-    pub step: Option<Step>,
+    pub step: Option<SagaStep>,
 }
 
 /// A table whose rows a capture holds. See [`sagamesh::Table`].

@@ -25,13 +25,13 @@ pub struct Call {
     /// The ids that this call is about, the order and the page.
     pub request: Request,
     /// The work to do.
-    pub step: Step,
+    pub step: ErasureStep,
 }
 
 /// The work that a call asks for.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Step {
+pub enum ErasureStep {
     /// Record the order, the query's events and these messages, and erase nothing yet.
     Record(Messages),
     /// Search one page, and erase from it if there is an order.
@@ -109,7 +109,7 @@ impl Call {
 
     /// The records to search.
     pub fn scope(&self) -> Scope {
-        if let Step::Visit(scope) = &self.step { scope.clone() } else { Scope::default() }
+        if let ErasureStep::Visit(scope) = &self.step { scope.clone() } else { Scope::default() }
     }
 }
 
@@ -139,7 +139,7 @@ impl Plan {
             let part = |ids: &BTreeSet<Uuid>| ids.range(from..).copied().take_while(|id| scope.covers(*id)).collect();
             let query =
                 Query { value: self.query.value.clone(), flows: part(&self.query.flows), events: part(&events) };
-            Call { request: Request { query, order: order.cloned(), cursor: None }, step: Step::Visit(scope) }
+            Call { request: Request { query, order: order.cloned(), cursor: None }, step: ErasureStep::Visit(scope) }
         };
         starts.zip(ends.chain([None])).map(call).collect()
     }
@@ -152,7 +152,7 @@ impl Plan {
         let call = |_| {
             let query = Query { events: events.by_ref().take(RECORDED_MAX).collect(), ..Query::default() };
             let types = types.by_ref().take(RECORDED_MAX).collect();
-            let step = Step::Record(Messages { stream_created: messages.stream_created, types });
+            let step = ErasureStep::Record(Messages { stream_created: messages.stream_created, types });
             Call { request: Request { query, order: Some(order.clone()), cursor: None }, step }
         };
         (0..count).map(call).collect()

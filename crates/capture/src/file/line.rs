@@ -16,7 +16,7 @@ use crate::{Ending, Gap, StoredEvent};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(super) enum Kind {
+pub(super) enum LineKind {
     Capture,
     State,
     Event,
@@ -27,7 +27,7 @@ pub(super) enum Kind {
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct HeaderLine {
-    pub(super) kind: Kind,
+    pub(super) kind: LineKind,
     pub(super) format: String,
     pub(super) time: Timestamp,
     #[serde(default)]
@@ -43,7 +43,7 @@ pub(super) struct HeaderLine {
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct StateLine {
-    pub(super) kind: Kind,
+    pub(super) kind: LineKind,
     pub(super) flow: Uuid,
     pub(super) service: String,
     #[serde(with = "crate::state")]
@@ -53,7 +53,7 @@ pub(super) struct StateLine {
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct EventLine {
-    kind: Kind,
+    kind: LineKind,
     subject: String,
     /// Raw, so that the order of the fields and the spelling of numbers survive.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -81,7 +81,7 @@ enum HeaderValues {
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct DeliveryLine {
-    pub(super) kind: Kind,
+    pub(super) kind: LineKind,
     pub(super) service: String,
     pub(super) subscriber: String,
     pub(super) state: Ending,
@@ -95,7 +95,7 @@ pub(super) struct DeliveryLine {
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct EndLine {
-    pub(super) kind: Kind,
+    pub(super) kind: LineKind,
     pub(super) flows: usize,
     pub(super) states: usize,
     pub(super) events: usize,
@@ -123,7 +123,7 @@ impl From<StoredEvent> for EventLine {
             |all| <[String; 1]>::try_from(all).map_or_else(HeaderValues::Repeated, |[one]| HeaderValues::One(one));
         let data = inline(&body);
         Self {
-            kind: Kind::Event,
+            kind: LineKind::Event,
             subject,
             data_base64: data.is_none().then(|| STANDARD.encode(&body)),
             data,

@@ -7,7 +7,7 @@ use serde::Deserialize;
 use uuid::Uuid;
 
 use super::flows::Flows;
-use super::line::{DeliveryLine, EndLine, EventLine, HeaderLine, Kind, StateLine, parse};
+use super::line::{DeliveryLine, EndLine, EventLine, HeaderLine, LineKind, StateLine, parse};
 use super::text::Records;
 use super::{Counts, FORMAT, FileError, at, log};
 use crate::{Capture, Header, StoredEvent};
@@ -67,7 +67,7 @@ impl<'a> Parts<'a> {
     fn read_part(&mut self, mut line: Vec<u8>) -> Result<Capture, FileError> {
         #[derive(Deserialize)]
         struct Kinded {
-            kind: Kind,
+            kind: LineKind,
         }
         let mut flows = Flows::default();
         let mut states = Vec::new();
@@ -79,14 +79,14 @@ impl<'a> Parts<'a> {
                 break None;
             }
             match kind {
-                Kind::Capture => return Err(at(number, "a second capture begins here: give each its own file")),
-                Kind::State => states.push((number, parse::<StateLine>(&line, number)?)),
-                Kind::Delivery => deliveries.push((number, parse::<DeliveryLine>(&line, number)?)),
-                Kind::Event => {
+                LineKind::Capture => return Err(at(number, "a second capture begins here: give each its own file")),
+                LineKind::State => states.push((number, parse::<StateLine>(&line, number)?)),
+                LineKind::Delivery => deliveries.push((number, parse::<DeliveryLine>(&line, number)?)),
+                LineKind::Event => {
                     flows.add_line(parse(&line, number)?, number)?;
                     self.counts.events += 1;
                 }
-                Kind::End => break Some(parse(&line, number)?),
+                LineKind::End => break Some(parse(&line, number)?),
             }
             line = next_line(&mut self.lines)?;
         };
@@ -136,13 +136,13 @@ fn next_line(lines: &mut Records<'_>) -> Result<Vec<u8>, FileError> {
 }
 
 /// The flow of a line that can be a flow's first.
-fn flow_of(kind: Kind, line: &[u8]) -> Option<Uuid> {
+fn flow_of(kind: LineKind, line: &[u8]) -> Option<Uuid> {
     match kind {
-        Kind::State => serde_json::from_slice(line).ok().map(|state: StateLine| state.flow),
-        Kind::Event => {
+        LineKind::State => serde_json::from_slice(line).ok().map(|state: StateLine| state.flow),
+        LineKind::Event => {
             let line: EventLine = serde_json::from_slice(line).ok()?;
             line.flow.or_else(|| Some(StoredEvent::try_from(line).ok()?.metadata().correlation_id))
         }
-        Kind::Capture | Kind::Delivery | Kind::End => None,
+        LineKind::Capture | LineKind::Delivery | LineKind::End => None,
     }
 }

@@ -5,7 +5,7 @@ use std::io::{self, Write};
 
 use serde::Serialize;
 
-use super::line::{DeliveryLine, EndLine, EventLine, HeaderLine, Kind, StateLine};
+use super::line::{DeliveryLine, EndLine, EventLine, HeaderLine, LineKind, StateLine};
 use super::{FORMAT, LINE_BYTES_MAX};
 use crate::{Delivery, Flow, Header};
 
@@ -28,7 +28,10 @@ pub struct Counts {
 /// When writing fails.
 pub fn write_header(out: &mut impl Write, header: &Header) -> io::Result<()> {
     let Header { time, selection, builds, pseudonyms, gaps } = header.clone();
-    line(out, &HeaderLine { kind: Kind::Capture, format: FORMAT.to_owned(), time, selection, builds, pseudonyms, gaps })
+    line(
+        out,
+        &HeaderLine { kind: LineKind::Capture, format: FORMAT.to_owned(), time, selection, builds, pseudonyms, gaps },
+    )
 }
 
 /// Writes the states of a flow, then each event with its deliveries, and adds them to `counts`.
@@ -38,7 +41,7 @@ pub fn write_header(out: &mut impl Write, header: &Header) -> io::Result<()> {
 pub fn write_flow(out: &mut impl Write, flow: &Flow, counts: &mut Counts) -> io::Result<()> {
     counts.flows += 1;
     for (service, data) in &flow.states {
-        line(out, &StateLine { kind: Kind::State, flow: flow.id, service: service.clone(), data: data.clone() })?;
+        line(out, &StateLine { kind: LineKind::State, flow: flow.id, service: service.clone(), data: data.clone() })?;
         counts.states += 1;
     }
     let mut seen = HashSet::new();
@@ -53,7 +56,7 @@ pub fn write_flow(out: &mut impl Write, flow: &Flow, counts: &mut Counts) -> io:
         counts.events += 1;
         for delivery in flow.deliveries.iter().filter(|delivery| Some(delivery.event) == first) {
             let Delivery { service, subscriber, event, ending: state, reason, error } = delivery.clone();
-            line(out, &DeliveryLine { kind: Kind::Delivery, service, subscriber, state, reason, error, event })?;
+            line(out, &DeliveryLine { kind: LineKind::Delivery, service, subscriber, state, reason, error, event })?;
             counts.deliveries += 1;
         }
     }
@@ -66,7 +69,7 @@ pub fn write_flow(out: &mut impl Write, flow: &Flow, counts: &mut Counts) -> io:
 /// When writing fails.
 pub fn write_end(out: &mut impl Write, counts: Counts) -> io::Result<()> {
     let Counts { flows, states, events, deliveries } = counts;
-    line(out, &EndLine { kind: Kind::End, flows, states, events, deliveries })
+    line(out, &EndLine { kind: LineKind::End, flows, states, events, deliveries })
 }
 
 fn line(out: &mut impl Write, content: &impl Serialize) -> io::Result<()> {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use envelope::json::Json;
 
-use super::tokens::{self, Kind};
+use super::tokens::{self, TokenKind};
 use super::{PersonalValues, Scope};
 
 const MASKED: &str = "[masked]";
@@ -24,7 +24,7 @@ impl PersonalValues {
         let mut values = Self::new(WORD_BYTES);
         for token in tokens::scan(body, &BTreeSet::new()).into_iter().filter(tokens::Token::is_value) {
             let text = token.text();
-            let is_small_number = token.kind == Kind::Number && text.len() < RECOGNISABLE_BYTES;
+            let is_small_number = token.kind == TokenKind::Number && text.len() < RECOGNISABLE_BYTES;
             if text != key && !is_small_number {
                 values.insert(&text);
             }

@@ -10,7 +10,7 @@ use unicode_normalization::UnicodeNormalization;
 use unicode_normalization::char::is_combining_mark;
 use uuid::Uuid;
 
-use super::tokens::{self, Kind};
+use super::tokens::{self, TokenKind};
 
 /// A shorter value would equal amounts and codes by chance.
 const BYTES: RangeInclusive<usize> = 6..=1_024;
@@ -95,9 +95,9 @@ pub(crate) fn pieces(bytes: &[u8]) -> Vec<Piece> {
 
 fn push_json(json: &[u8], pieces: &mut Vec<Piece>) {
     let mut field = None;
-    for token in tokens::scan(json, &BTreeSet::new()).into_iter().filter(|token| token.kind != Kind::Syntax) {
+    for token in tokens::scan(json, &BTreeSet::new()).into_iter().filter(|token| token.kind != TokenKind::Syntax) {
         let text = token.text();
-        let is_name = token.kind == Kind::Name;
+        let is_name = token.kind == TokenKind::Name;
         if is_name {
             field = Some(text.clone());
         }

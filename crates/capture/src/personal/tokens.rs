@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use serde::de::IgnoredAny;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Kind {
+pub(crate) enum TokenKind {
     /// A string before a colon.
     Name,
     String,
@@ -21,19 +21,19 @@ pub(crate) enum Kind {
 #[derive(Debug)]
 pub(crate) struct Token<'a> {
     pub(crate) bytes: &'a [u8],
-    pub(crate) kind: Kind,
+    pub(crate) kind: TokenKind,
     /// Whether it is in the value of a personal field.
     pub(crate) is_personal: bool,
 }
 
 impl Token<'_> {
     pub(crate) fn is_value(&self) -> bool {
-        matches!(self.kind, Kind::String | Kind::Number | Kind::Word)
+        matches!(self.kind, TokenKind::String | TokenKind::Number | TokenKind::Word)
     }
 
     /// The content of a well-formed string or name.
     pub(crate) fn decoded(&self) -> Option<String> {
-        matches!(self.kind, Kind::Name | Kind::String).then(|| serde_json::from_slice(self.bytes).ok())?
+        matches!(self.kind, TokenKind::Name | TokenKind::String).then(|| serde_json::from_slice(self.bytes).ok())?
     }
 
     /// Its content, as far as that can be read.
@@ -51,16 +51,16 @@ pub(crate) fn scan<'a>(body: &'a [u8], personal_fields: &BTreeSet<String>) -> Ve
         let (bytes, after) = rest.split_at(length(rest));
         let kind = match bytes {
             // A personal field's own value is no name, whatever follows it in a broken body.
-            [b'"', ..] if inside != Some(0) && after.trim_ascii_start().starts_with(b":") => Kind::Name,
-            [b'"', ..] => Kind::String,
-            b"true" | b"false" | b"null" => Kind::Syntax,
-            _ if is_separator(*first) => Kind::Syntax,
-            _ if is_number(bytes) => Kind::Number,
-            _ => Kind::Word,
+            [b'"', ..] if inside != Some(0) && after.trim_ascii_start().starts_with(b":") => TokenKind::Name,
+            [b'"', ..] => TokenKind::String,
+            b"true" | b"false" | b"null" => TokenKind::Syntax,
+            _ if is_separator(*first) => TokenKind::Syntax,
+            _ if is_number(bytes) => TokenKind::Number,
+            _ => TokenKind::Word,
         };
         let token = Token { bytes, kind, is_personal: inside.is_some() };
         inside = match (first, inside) {
-            (_, None) if kind == Kind::Name && personal_fields.contains(&token.text()) => Some(0),
+            (_, None) if kind == TokenKind::Name && personal_fields.contains(&token.text()) => Some(0),
             (b'{' | b'[', Some(depth)) => Some(depth + 1),
             (b'}' | b']', Some(depth)) => depth.checked_sub(1),
             (b',', Some(0)) => None,

@@ -6,7 +6,7 @@ use envelope::json::Json;
 use envelope::{Metadata, RawMessage, Subject};
 use serde_json::Value;
 
-use crate::personal::tokens::{self, Kind, Token};
+use crate::personal::tokens::{self, Token, TokenKind};
 use crate::personal::{PersonalValues, Scope};
 use crate::state::Sections;
 use crate::{Flow, StoredEvent, state};
@@ -101,14 +101,14 @@ impl Rewriter<'_> {
         let mut name = &b""[..];
         for token in tokens::scan(json, self.fields) {
             let rewritten = match token.kind {
-                Kind::String if CODE_NAMES.contains(&name) && !token.is_personal => Some(token.bytes.to_vec()),
-                Kind::String if name == STATE_DIGEST => Some(br#""""#.to_vec()),
-                Kind::String if name == SAGA_KEY => {
+                TokenKind::String if CODE_NAMES.contains(&name) && !token.is_personal => Some(token.bytes.to_vec()),
+                TokenKind::String if name == STATE_DIGEST => Some(br#""""#.to_vec()),
+                TokenKind::String if name == SAGA_KEY => {
                     Some(Value::from(self.text(&token.text(), Scope::Key)).to_string().into_bytes())
                 }
                 _ => self.token(&token, is_json, scope),
             };
-            if token.kind != Kind::Syntax {
+            if token.kind != TokenKind::Syntax {
                 name = token.bytes;
             }
             match rewritten {
@@ -125,15 +125,15 @@ impl Rewriter<'_> {
         let text = token.text();
         let rewritten = match token.kind {
             _ if token.is_personal && token.is_value() => self.pseudonym(&text).to_owned(),
-            Kind::Name => self.text(&token.decoded()?, Scope::Name),
+            TokenKind::Name => self.text(&token.decoded()?, Scope::Name),
             _ if !is_json => return None,
-            Kind::String => self.text(&token.decoded()?, scope),
-            Kind::Number if self.values.recognises(&text) => self.pseudonym(&text).to_owned(),
+            TokenKind::String => self.text(&token.decoded()?, scope),
+            TokenKind::Number if self.values.recognises(&text) => self.pseudonym(&text).to_owned(),
             _ => return Some(token.bytes.to_vec()),
         };
         Some(match token.kind {
             _ if rewritten == text => token.bytes.to_vec(),
-            Kind::Name | Kind::String => Value::from(rewritten).to_string().into_bytes(),
+            TokenKind::Name | TokenKind::String => Value::from(rewritten).to_string().into_bytes(),
             _ => rewritten.into_bytes(),
         })
     }

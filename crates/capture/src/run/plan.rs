@@ -12,7 +12,7 @@ use crate::{Flow, StoredEvent};
 
 /// One transaction of one service.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Step {
+pub(super) struct PlannedStep {
     pub(super) action: Action,
     pub(super) service: String,
     /// The subscriber, operation or timer.
@@ -34,7 +34,7 @@ pub(super) enum Action {
     Repeat,
 }
 
-impl Step {
+impl PlannedStep {
     /// The event that the step is about: a captured one to publish, a replayed one to deliver.
     pub(super) fn event_in<'a>(&self, captured: &'a Flow, replayed: &'a Flow) -> Option<&'a StoredEvent> {
         let is_it = |event: &&StoredEvent| event.occurrence() == self.event;
@@ -50,7 +50,7 @@ impl Step {
 }
 
 /// A step for each subscriber in the sandbox that reads this event, unless its service begins with a later state.
-pub(super) fn deliveries(flow: &Flow, event: &StoredEvent, services: &Services) -> Vec<Step> {
+pub(super) fn deliveries(flow: &Flow, event: &StoredEvent, services: &Services) -> Vec<PlannedStep> {
     let event_type = event.metadata().event_type.to_string();
     let mut steps = Vec::new();
     for (service, description) in services {
@@ -62,21 +62,21 @@ pub(super) fn deliveries(flow: &Flow, event: &StoredEvent, services: &Services) 
             let service = service.clone();
             let name = name.clone();
             let reads = reads.clone();
-            steps.push(Step { action: Action::Deliver, service, name, event: event.occurrence(), reads });
+            steps.push(PlannedStep { action: Action::Deliver, service, name, event: event.occurrence(), reads });
         }
     }
     steps
 }
 
 /// The steps of each service.
-pub(super) fn queues(flow: &Flow, services: &Services, actions: &BTreeSet<String>) -> Vec<VecDeque<Step>> {
-    let mut queues: BTreeMap<String, Vec<Step>> = BTreeMap::new();
+pub(super) fn queues(flow: &Flow, services: &Services, actions: &BTreeSet<String>) -> Vec<VecDeque<PlannedStep>> {
+    let mut queues: BTreeMap<String, Vec<PlannedStep>> = BTreeMap::new();
     for event in &flow.events {
         let begins_transaction = transaction_of(flow, event).next() == Some(event);
         let own = publisher(flow, event, services, actions).filter(|_| begins_transaction).map(|action| {
             let service = event.service().to_owned();
             let name = event.emitter().to_owned();
-            Step { action, service, name, event: event.occurrence(), reads: Vec::new() }
+            PlannedStep { action, service, name, event: event.occurrence(), reads: Vec::new() }
         });
         for step in own.into_iter().chain(deliveries(flow, event, services)) {
             let queue = queues.entry(step.service.clone()).or_default();
@@ -154,7 +154,7 @@ pub(super) fn transaction_of<'a>(flow: &'a Flow, event: &'a StoredEvent) -> impl
 }
 
 /// A step whose turn is not recorded stays behind the one that precedes it in the stream.
-fn in_captured_order(flow: &Flow, steps: Vec<Step>) -> VecDeque<Step> {
+fn in_captured_order(flow: &Flow, steps: Vec<PlannedStep>) -> VecDeque<PlannedStep> {
     let mut position = 0;
     let placed = steps.into_iter().map(|step| {
         let named = |name: &str| {
@@ -166,7 +166,7 @@ fn in_captured_order(flow: &Flow, steps: Vec<Step>) -> VecDeque<Step> {
         position = turn.map_or(position, |turn| turn.position);
         (position, step)
     });
-    let mut placed: Vec<(usize, Step)> = placed.collect();
+    let mut placed: Vec<(usize, PlannedStep)> = placed.collect();
     placed.sort_by_key(|(position, _)| *position);
     placed.into_iter().map(|(_, step)| step).collect()
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use fastrand::Rng;
 
-use super::plan::{self, Action, Step};
+use super::plan::{self, Action, PlannedStep};
 use super::{Mutations, Options, Services};
 use crate::{Ending, Flow, StoredEvent};
 
@@ -15,12 +15,12 @@ pub(super) struct Schedule<'a> {
     mutations: Option<Mutations>,
     random: Rng,
     /// The captured steps of each service.
-    queues: Vec<VecDeque<Step>>,
+    queues: Vec<VecDeque<PlannedStep>>,
     /// Every delivery that is queued, open, done or withheld.
-    known: Vec<Step>,
+    known: Vec<PlannedStep>,
     /// Deliveries that have no captured turn to wait for.
-    open: Vec<Step>,
-    repeats: Vec<Step>,
+    open: Vec<PlannedStep>,
+    repeats: Vec<PlannedStep>,
     /// Steps until a service is killed.
     crash_in: Option<usize>,
     /// Whether reordering mostly takes the newest step. Even choices rarely let an event overtake one that is several steps
@@ -43,7 +43,8 @@ impl<'a> Schedule<'a> {
         let known = queues.iter().flatten().cloned().collect();
         if mutations.is_none() {
             // Deliveries that were pending at the time of the capture are withheld here too.
-            let ending = |step: &Step| captured.delivery(&step.service, &step.name, step.event).map(|it| it.ending);
+            let ending =
+                |step: &PlannedStep| captured.delivery(&step.service, &step.name, step.event).map(|it| it.ending);
             queues.iter_mut().for_each(|queue| queue.retain(|step| ending(step) != Some(Ending::Pending)));
         }
         Self {
@@ -71,7 +72,7 @@ impl<'a> Schedule<'a> {
     }
 
     /// The next step; none when nothing is possible now.
-    pub(super) fn next(&mut self, replayed: &Flow) -> Option<Step> {
+    pub(super) fn next(&mut self, replayed: &Flow) -> Option<PlannedStep> {
         let Mutations { duplicate, reorder, .. } = self.mutations.unwrap_or_default();
         let is_time_to_repeat = !self.repeats.is_empty() && self.random.bool();
         let step = match (is_time_to_repeat, reorder) {
@@ -80,7 +81,7 @@ impl<'a> Schedule<'a> {
             (false, false) => self.in_order(replayed),
         };
         if let Some(step) = step.as_ref().filter(|step| duplicate && step.action == Action::Deliver) {
-            self.repeats.push(Step { action: Action::Repeat, ..step.clone() });
+            self.repeats.push(PlannedStep { action: Action::Repeat, ..step.clone() });
         }
         step.or_else(|| {
             (!self.repeats.is_empty()).then(|| self.repeats.remove(self.random.usize(..self.repeats.len())))
@@ -88,7 +89,7 @@ impl<'a> Schedule<'a> {
     }
 
     /// Deliveries that the capture lacks go first, so that a flow that a fix lets finish does so before its captured deadline.
-    fn in_order(&mut self, replayed: &Flow) -> Option<Step> {
+    fn in_order(&mut self, replayed: &Flow) -> Option<PlannedStep> {
         if !self.open.is_empty() {
             return Some(self.open.remove(0));
         }
@@ -96,7 +97,7 @@ impl<'a> Schedule<'a> {
         self.queues[queue].pop_front()
     }
 
-    fn any(&mut self, replayed: &Flow) -> Option<Step> {
+    fn any(&mut self, replayed: &Flow) -> Option<PlannedStep> {
         // No service can refuse an injected event, so it comes at its captured moment or never.
         if let Some(queue) = self.earliest(|step| step.action == Action::Inject && self.is_due(step, replayed)) {
             return self.queues[queue].pop_front();
@@ -127,20 +128,20 @@ impl<'a> Schedule<'a> {
     }
 
     /// Of the queues whose first step is wanted, the one whose event is first in the capture.
-    fn earliest(&self, wanted: impl Fn(&Step) -> bool) -> Option<usize> {
+    fn earliest(&self, wanted: impl Fn(&PlannedStep) -> bool) -> Option<usize> {
         let firsts = self.queues.iter().enumerate().filter_map(|(index, queue)| Some((index, queue.front()?)));
         let firsts = firsts.filter(|(_, step)| wanted(step));
         firsts.min_by_key(|(_, step)| self.place(step)).map(|(index, _)| index)
     }
 
-    fn place(&self, step: &Step) -> usize {
+    fn place(&self, step: &PlannedStep) -> usize {
         self.captured.events.iter().position(|event| event.occurrence() == step.event).unwrap_or_default()
     }
 
-    fn is_possible(&self, step: &Step, replayed: &Flow) -> bool {
+    fn is_possible(&self, step: &PlannedStep, replayed: &Flow) -> bool {
         let Some(event) = step.event_in(self.captured, replayed) else { return false };
         // The delivery that schedules an event comes before it, in any order of the rest.
-        let schedules_it = |open: &Step| (&open.service, &open.name) == (&step.service, &step.name);
+        let schedules_it = |open: &PlannedStep| (&open.service, &open.name) == (&step.service, &step.name);
         if step.action == Action::Redo && self.open.iter().any(schedules_it) {
             return false;
         }
@@ -154,7 +155,7 @@ impl<'a> Schedule<'a> {
     }
 
     /// A reaction is due after its cause; a request, after all that preceded it.
-    fn is_due(&self, step: &Step, replayed: &Flow) -> bool {
+    fn is_due(&self, step: &PlannedStep, replayed: &Flow) -> bool {
         let (before, from) = self.captured.events.split_at(self.place(step));
         match from.first().and_then(|event| self.captured.cause_of(event)) {
             Some(cause) if cause.service() != step.service => self.is_possible(step, replayed),

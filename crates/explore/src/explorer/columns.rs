@@ -6,7 +6,7 @@ use sandbox::rows::is_within;
 use sqlx::AssertSqlSafe;
 
 use super::{Explorer, Halt, run_as_planned};
-use crate::executor::Outcome;
+use crate::executor::StepResult;
 use crate::finding::Finding;
 use crate::rows::{self, Difference, Rising, Table};
 use crate::run::Named;
@@ -101,7 +101,7 @@ impl Explorer<'_> {
     async fn has_limit(&mut self, table: &Table, column: &str, halt: &Halt) -> anyhow::Result<Option<bool>> {
         let mut steps = self.course(halt);
         steps.retain(|step| step.task.service == table.service_name);
-        let takes = |step: &Outcome| {
+        let takes = |step: &StepResult| {
             let is_effect = |event| self.checks.roles.effects.contains_key(&Named::of(event).name);
             step.changed.contains(&table.layout.name) && step.published.iter().any(is_effect)
         };

@@ -10,7 +10,7 @@ use super::{Explorer, Halt, State};
 use crate::checklist::Check;
 use crate::checks::{Problem, Undone, problems_of};
 use crate::events::{first_versions, name_of};
-use crate::executor::Outcome;
+use crate::executor::StepResult;
 use crate::finding::Finding;
 use crate::rollback::ROLLBACK;
 use crate::run::Named;
@@ -67,7 +67,7 @@ pub(crate) struct End {
 }
 
 impl Reached {
-    pub(super) fn add(&mut self, Outcome { task, published, changed, .. }: &Outcome) {
+    pub(super) fn add(&mut self, StepResult { task, published, changed, .. }: &StepResult) {
         let names = || published.iter().map(|event| event.metadata().event_type.qualified_name());
         self.tables.extend(changed.iter().map(|table| (task.service.clone(), table.clone())));
         if task.is_delivery {

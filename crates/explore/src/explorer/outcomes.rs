@@ -11,7 +11,7 @@ use crate::calls::rewrite;
 use crate::checklist::Check;
 use crate::checks::Undone;
 use crate::database::Snapshot;
-use crate::executor::Outcome;
+use crate::executor::StepResult;
 use crate::finding::{Finding, TableDifferences, Timeline};
 use crate::rows::{self, Comparison, Difference, Table};
 use crate::run::Named;
@@ -19,7 +19,7 @@ use crate::settings::FILE;
 use crate::steps::{Action, Step};
 
 /// A step of one service, with the content that it ran on.
-type Taken = (usize, Step, Rc<Outcome>);
+type Taken = (usize, Step, Rc<StepResult>);
 
 impl Explorer<'_> {
     /// Finds the tables in which two interleavings with the same requests, call results and events leave different rows.

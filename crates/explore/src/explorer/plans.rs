@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::rc::Rc;
 
 use super::{End, Explorer, Halt, Standstills};
-use crate::executor::Outcome;
+use crate::executor::StepResult;
 use crate::steps::Step;
 
 /// A step, as it went in the flow alone.
-pub(crate) type Planned = Rc<Outcome>;
+pub(crate) type Planned = Rc<StepResult>;
 
 /// A step that writes to its service's own tables.
 #[derive(Clone)]
@@ -56,7 +56,7 @@ struct Graph<'a>(BTreeMap<usize, Vec<Edge<'a>>>);
 
 impl Plan {
     /// See [`Task::behaviour`](crate::runner::Task::behaviour).
-    pub(crate) fn behaviour(step: &Outcome) -> String {
+    pub(crate) fn behaviour(step: &StepResult) -> String {
         step.task.behaviour(&step.published, &step.changed)
     }
 

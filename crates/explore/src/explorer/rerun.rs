@@ -2,7 +2,7 @@
 
 use super::Plan;
 use crate::database::Snapshot;
-use crate::executor::Outcome;
+use crate::executor::StepResult;
 use crate::runner::{Ran, Runner, Task};
 
 /// Runs a step. Returns None unless it does what it did in its flow alone.
@@ -10,7 +10,7 @@ pub(crate) async fn run_as_planned(
     runner: &mut Runner,
     from: &Snapshot,
     task: &Task,
-    planned: &Outcome,
+    planned: &StepResult,
 ) -> anyhow::Result<Option<Ran>> {
     let Ok(ran) = runner.run(from, task).await? else { return Ok(None) };
     let planned_types = planned.published.iter().map(|event| &event.metadata().event_type);

@@ -56,8 +56,8 @@ impl System for Toy {
     type Step = Step;
 
     /// Rules share kinds, as the deliveries of one subscriber do.
-    fn kind_of((service, rule): Step) -> Kind {
-        Kind { service, handler: rule % 4 }
+    fn handler_of((service, rule): Step) -> HandlerId {
+        HandlerId { service, handler: rule % 4 }
     }
 
     fn steps(&self, (done, _, unusual): &State) -> Vec<Step> {

@@ -5,7 +5,7 @@
 
 use std::collections::HashMap;
 
-use crate::kinds::Kind;
+use crate::kinds::FlowKind;
 use crate::timeline_event::TimelineEvent;
 
 /// Events of one handler that are no further apart than this may be of one request.
@@ -13,7 +13,7 @@ const ONE_REQUEST_MS: i64 = 1_000;
 
 /// The rests of a flow, each known by the position of its event.
 pub(super) struct Rests<'a> {
-    kind: &'a Kind,
+    kind: &'a FlowKind,
     events: &'a [TimelineEvent],
     /// The open ones of each key that has had any, oldest first.
     open: HashMap<&'a str, Vec<usize>>,
@@ -22,7 +22,7 @@ pub(super) struct Rests<'a> {
 }
 
 impl<'a> Rests<'a> {
-    pub(super) fn new(kind: &'a Kind, events: &'a [TimelineEvent]) -> Self {
+    pub(super) fn new(kind: &'a FlowKind, events: &'a [TimelineEvent]) -> Self {
         Self { kind, events, open: HashMap::new(), answered: HashMap::new() }
     }
 

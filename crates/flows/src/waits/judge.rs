@@ -13,7 +13,7 @@ use crate::course::Course;
 use crate::diagnosis::{Cause, Diagnoser, Diagnosis, Examined};
 use crate::event::{any_of, service_of};
 use crate::evidence::Unpublished;
-use crate::kinds::{Kind, Kinds};
+use crate::kinds::{FlowKind, Kinds};
 use crate::lineage::Lineage;
 use crate::links::Link;
 use crate::parts::Parts;
@@ -186,7 +186,7 @@ fn without_outcome<'a>(mut silent: Vec<Examined<'a>>, case: &Case<'_>) -> Vec<Ex
 
 /// Removes the handlers that can only make a sound flow give up, such as one whose deadline has been cancelled since.
 /// Puts last the answers that an open join has counted, and the handlers whose events take the flow nowhere.
-fn unexplained<'a>(mut silent: Vec<Examined<'a>>, case: &Case<'_>, kind: &Kind) -> Vec<Examined<'a>> {
+fn unexplained<'a>(mut silent: Vec<Examined<'a>>, case: &Case<'_>, kind: &FlowKind) -> Vec<Examined<'a>> {
     let gives_up = |event: &str| kind.prospects.giving_up.contains(event);
     silent.retain(|Examined { delivery, .. }| {
         let name = delivery.event.qualified_name();

@@ -10,14 +10,14 @@ use super::wait::{Route, Silent, Wait};
 use crate::course::Course;
 use crate::diagnosis::Examined;
 use crate::event::any_of;
-use crate::kinds::{Kind, Kinds};
+use crate::kinds::{FlowKind, Kinds};
 use crate::progress::Expected;
 use crate::timeline::Timeline;
 
 /// An open flow, as far as events from outside can concern it.
 pub(super) struct Outside<'a> {
     pub(super) kinds: &'a Kinds,
-    pub(super) kind: &'a Kind,
+    pub(super) kind: &'a FlowKind,
     pub(super) timeline: &'a Timeline,
     pub(super) course: &'a Course,
     pub(super) silent: &'a [Examined<'a>],

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use anyhow::Context;
 use async_nats::Client;
-use capture::erasure::{self, Answer, Call, Messages, Request, Search, Step};
+use capture::erasure::{self, Answer, Call, ErasureStep, Messages, Request, Search};
 use futures_util::StreamExt;
 use tokio_util::sync::CancellationToken;
 
@@ -65,8 +65,8 @@ impl<E: Eraser> Erasures<E> {
         anyhow::ensure!(standing == Standing::Verified, standing.refusal());
         let mut search = Search::within(&call.request, call.scope())?;
         let next = match &call.step {
-            Step::Record(messages) => self.record(&call.request, messages).await.map(|()| None)?,
-            Step::Visit(_) => self.store.page(&mut search).await?,
+            ErasureStep::Record(messages) => self.record(&call.request, messages).await.map(|()| None)?,
+            ErasureStep::Visit(_) => self.store.page(&mut search).await?,
         };
         Ok(Answer::Page { found: search.found, sightings: search.sightings.into(), next })
     }

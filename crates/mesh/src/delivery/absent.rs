@@ -14,7 +14,7 @@ use protocol::nats::DeclaredSubscriber;
 use super::registry::Declaration;
 use super::{ErasedSubscriber, Incoming, Prepared, Registry, Setback};
 use crate::handler::failure::Failure;
-use crate::handler::kind::Kind;
+use crate::handler::kind::HandlerKind;
 use crate::handler::options::Options;
 use crate::handler::subscriber::Handled;
 
@@ -41,7 +41,7 @@ impl Absent {
         let name = leaked.get(name).copied().unwrap_or_else(|| name.to_owned().leak());
         leaked.insert(name);
         let older_majors = declared.majors.iter().copied().filter(|major| *major < event.major).collect();
-        Some(Self(Declaration::new(name, Kind::Absent, event, older_majors)))
+        Some(Self(Declaration::new(name, HandlerKind::Absent, event, older_majors)))
     }
 }
 

@@ -12,7 +12,7 @@ use super::execution::abort_late;
 use super::pacing::{Source, bounded};
 use super::{BatchError, Delivery, ErasedSubscriber, Inbox, Incoming, Next, Outage, Setback, Unit, Verdict};
 use crate::base::panics;
-use crate::handler::kind::Kind;
+use crate::handler::kind::HandlerKind;
 use crate::handler::tx::limits::SHARED_MAX;
 
 impl<I: Inbox> Delivery<I> {
@@ -52,7 +52,7 @@ impl<I: Inbox> Delivery<I> {
         let mut to_run = Vec::new();
         let mut to_park = Vec::new();
         for (index, unit) in units.into_iter().enumerate() {
-            if unit.subscriber.kind() == Kind::Absent {
+            if unit.subscriber.kind() == HandlerKind::Absent {
                 to_park.push((index, (unit, absent::outcome())));
                 continue;
             }

@@ -16,7 +16,7 @@ use super::registry::{Declaration, ErasedSubscriber, Prepared, PreparedCall, Reg
 use crate::base::patience::HandlerTimeout;
 use crate::handler::call::{Call, CallSubscriber, GaveUp};
 use crate::handler::failure::{Failure, OrReject};
-use crate::handler::kind::Kind;
+use crate::handler::kind::HandlerKind;
 use crate::handler::options::Options;
 use crate::handler::subscriber::{Handled, Received};
 use crate::handler::tx::Tx;
@@ -35,7 +35,7 @@ struct PendingCall<S: CallSubscriber> {
 
 impl Registry {
     pub(crate) fn add_call<S: CallSubscriber>(&mut self, subscriber: S) {
-        let declaration = Declaration::of::<S::Event>(S::NAME, Kind::Call, S::PUBLISHES);
+        let declaration = Declaration::of::<S::Event>(S::NAME, HandlerKind::Call, S::PUBLISHES);
         self.push(Arc::new(Calling { declaration: declaration.with_permits(subscriber.concurrency()), subscriber }));
     }
 }

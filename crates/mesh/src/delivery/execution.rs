@@ -13,7 +13,7 @@ use crate::base::panics;
 use crate::base::patience::HandlerTimeout;
 use crate::base::uncounted::Uncounted;
 use crate::handler::failure::{Failure, Postponed};
-use crate::handler::kind::{Kind, Mode};
+use crate::handler::kind::{HandlerKind, Mode};
 use crate::postgres::errors::{database_error, has_yielded};
 use crate::sidecar::handler::saga::StateChanged;
 
@@ -47,7 +47,7 @@ pub(super) async fn execute<I: Inbox>(
         // A failure rolls the handler's own record of its rows back, and a program without a library makes none.
         let is_unrecorded = match ended {
             ExecutionEnd::Failed(_) => true,
-            ExecutionEnd::Settled(Verdict::Handled) => subscriber.kind() == Kind::Webhook(Mode::Claim),
+            ExecutionEnd::Settled(Verdict::Handled) => subscriber.kind() == HandlerKind::Webhook(Mode::Claim),
             _ => false,
         };
         if let Some(found) = found.filter(|_| is_unrecorded) {

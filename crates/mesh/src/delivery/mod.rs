@@ -40,7 +40,7 @@ use crate::base::clock::jittered;
 use crate::base::context::ServiceContext;
 use crate::base::errors::describe;
 use crate::handler::failure::{Failure, stack_of, text_of};
-use crate::handler::kind::Kind;
+use crate::handler::kind::HandlerKind;
 use crate::nats::stream::Stream;
 use dead_letter::DeadLetter;
 use execution::execute;
@@ -133,7 +133,7 @@ impl<I: Inbox> Delivery<I> {
             Err(error) => return not_begun(self.unavailable(&error)),
         };
         let incoming = recorded.as_ref().unwrap_or(incoming);
-        if subscriber.kind() == Kind::Absent {
+        if subscriber.kind() == HandlerKind::Absent {
             return not_begun(self.dead_letter(subscriber.name(), incoming, 0, &absent::outcome()).await);
         }
         if self.is_running(incoming, subscriber.name()) {

@@ -20,7 +20,7 @@ use crate::base::gathering::Gathering;
 use crate::base::metrics;
 use crate::handler::call::{Call, GaveUp};
 use crate::handler::failure::Failure;
-use crate::handler::kind::{Kind, Mode};
+use crate::handler::kind::{HandlerKind, Mode};
 use crate::handler::options::Options;
 use crate::handler::saga::table::Row;
 use crate::handler::subscriber::{BatchSubscriber, Handled, Policy, Received, Subscriber, no_reset_hook};
@@ -61,7 +61,7 @@ pub(crate) trait ErasedSubscriber<Context = Tx>: Send + Sync {
 /// All that is fixed when a subscriber is registered.
 pub(crate) struct Declaration {
     name: &'static str,
-    kind: Kind,
+    kind: HandlerKind,
     event: EventType,
     older_majors: Vec<u16>,
     publishes: Publishes,
@@ -83,12 +83,12 @@ pub(crate) struct LibraryRoute {
 
 impl Declaration {
     /// The declaration of a subscriber whose event has no Rust type.
-    pub(crate) fn new(name: &'static str, kind: Kind, event: EventType, older_majors: Vec<u16>) -> Self {
+    pub(crate) fn new(name: &'static str, kind: HandlerKind, event: EventType, older_majors: Vec<u16>) -> Self {
         let publishes = Publishes::UNSTATED;
         Self { name, kind, event, older_majors, publishes, body_schema: || None, permits: None, library: None }
     }
 
-    pub(super) fn of<E: Event>(name: &'static str, kind: Kind, publishes: Publishes) -> Self {
+    pub(super) fn of<E: Event>(name: &'static str, kind: HandlerKind, publishes: Publishes) -> Self {
         let older_majors = E::LIFTS.iter().map(|(from, _)| *from).collect();
         Self { publishes, body_schema: E::body_schema, ..Self::new(name, kind, EventType::of::<E>(), older_majors) }
     }
@@ -103,7 +103,7 @@ impl<Context> dyn ErasedSubscriber<Context> + '_ {
         self.declaration().name
     }
 
-    pub(crate) fn kind(&self) -> Kind {
+    pub(crate) fn kind(&self) -> HandlerKind {
         self.declaration().kind
     }
 
@@ -147,7 +147,7 @@ impl<Context> dyn ErasedSubscriber<Context> + '_ {
         let mut policy = options.policy;
         if kind.makes_requests() {
             // The result of a library's call may be posted after the call.
-            let requests = if kind == Kind::LibraryCall { 2 } else { 1 };
+            let requests = if kind == HandlerKind::LibraryCall { 2 } else { 1 };
             policy.timeout = policy.timeout.saturating_mul(requests).saturating_add(RECORD_WITHIN);
             policy.attempts_max = Limits::of(options).map_or(policy.attempts_max, Limits::delivery_attempts);
         }
@@ -454,14 +454,14 @@ impl<Context> Default for Registry<Context> {
 
 impl<Context: Send + 'static> Registry<Context> {
     pub(crate) fn add<S: Subscriber<Context>>(&mut self, subscriber: S) {
-        let declaration = Declaration::of::<S::Event>(S::NAME, Kind::Plain, S::PUBLISHES);
+        let declaration = Declaration::of::<S::Event>(S::NAME, HandlerKind::Plain, S::PUBLISHES);
         self.push(Arc::new(Typed { subscriber, declaration }));
     }
 }
 
 impl Registry {
     pub(crate) fn add_batch<S: BatchSubscriber>(&mut self, subscriber: S) {
-        let declaration = Declaration::of::<S::Event>(S::NAME, Kind::Batch, S::PUBLISHES);
+        let declaration = Declaration::of::<S::Event>(S::NAME, HandlerKind::Batch, S::PUBLISHES);
         self.push(Arc::new(TypedBatch { subscriber, declaration }));
     }
 }
@@ -480,7 +480,9 @@ impl<Context> Registry<Context> {
     pub(crate) fn competitors(&self) -> usize {
         let in_rust = self.iter().filter(|subscriber| subscriber.kind().is_transaction_in_rust());
         let events = BTreeSet::from_iter(in_rust.map(|subscriber| subscriber.event_type().qualified_name()));
-        let is_other = |kind: &Kind| kind.is_transaction_of_library() || matches!(kind, Kind::Call | Kind::LibraryCall);
+        let is_other = |kind: &HandlerKind| {
+            kind.is_transaction_of_library() || matches!(kind, HandlerKind::Call | HandlerKind::LibraryCall)
+        };
         events.len() + self.iter().map(|subscriber| subscriber.kind()).filter(is_other).count()
     }
 
@@ -500,7 +502,7 @@ impl<Context> Registry<Context> {
     pub(crate) fn declare_metrics(&self) {
         for subscriber in self.iter() {
             metrics::subscriber_declared(subscriber.name(), &Verdict::LABELS);
-            if subscriber.kind() == Kind::Webhook(Mode::Claim) {
+            if subscriber.kind() == HandlerKind::Webhook(Mode::Claim) {
                 metrics::failed_after_claim(subscriber.name(), 0);
             }
         }

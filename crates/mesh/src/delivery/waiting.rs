@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::{ErasedSubscriber, Incoming, Next, OrderSetting};
-use crate::handler::kind::Kind;
+use crate::handler::kind::HandlerKind;
 
 /// One delivery of a backlog.
 #[derive(Debug, Clone)]
@@ -33,8 +33,9 @@ impl Waiting {
             Next::Counted(attempt) => Some(attempt.saturating_sub(1)),
         };
         let tenant = subscriber.tenant(&incoming).or(tenant);
-        let stays_apart =
-            subscriber.is_rate_limited() || subscriber.kind() == Kind::Absent || order.excludes(subscriber.name());
+        let stays_apart = subscriber.is_rate_limited()
+            || subscriber.kind() == HandlerKind::Absent
+            || order.excludes(subscriber.name());
         Self { subscriber: subscriber.name(), incoming, attempts, tenant, is_queued: !stays_apart }
     }
 }

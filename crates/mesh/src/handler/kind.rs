@@ -4,7 +4,7 @@ use serde::Deserialize;
 
 /// Where a subscriber's handler runs, and which side commits its deliveries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Kind {
+pub enum HandlerKind {
     /// A [`Subscriber`](crate::Subscriber), or a saga's step in Rust that runs SQL.
     Plain,
     /// A [`BatchSubscriber`](crate::BatchSubscriber), or a saga's pure step in Rust.
@@ -43,7 +43,7 @@ pub enum Mode {
     Reply,
 }
 
-impl Kind {
+impl HandlerKind {
     /// Whether a delivery waits for another process, be it a library or another system.
     pub(crate) fn makes_requests(self) -> bool {
         self.calls_outside() || self.is_of_library()

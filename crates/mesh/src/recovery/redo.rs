@@ -7,7 +7,7 @@ use anyhow::anyhow;
 use capture::StoredEvent;
 use envelope::ids;
 use futures_util::future::BoxFuture;
-use ordering::recovery::{Missed, Rehearsed, Step, Work};
+use ordering::recovery::{LostStep, Missed, Rehearsed, Work};
 use tokio::sync::oneshot;
 use uuid::Uuid;
 
@@ -23,7 +23,7 @@ use crate::delivery::{
     Delivery, ErasedSubscriber, Execution, ExecutionEnd, Inbox, Incoming, Next, Prepared, Runs, Verdict,
 };
 use crate::handler::failure::{Failure, Postponed};
-use crate::handler::kind::Kind;
+use crate::handler::kind::HandlerKind;
 use crate::handler::replayable::{ErasedReplay, Redo};
 use crate::handler::saga::table::{self, Row};
 use crate::handler::subscriber::Handled;
@@ -56,14 +56,14 @@ impl Work for Redoer<'_> {
     type Error = RecoveryError;
     type State = Row;
 
-    async fn repeat(&self, step: &Step) -> Result<Result<(), String>, RecoveryError> {
+    async fn repeat(&self, step: &LostStep) -> Result<Result<(), String>, RecoveryError> {
         self.acts.redo_due().await?;
         if step.cause.as_ref().is_some_and(|cause| self.acts.holds_back(cause)) {
             return Ok(Err("follows a correction of its saga's state that is not redone".to_owned()));
         }
         let events = self.events(&step.sequences).await?;
         let ended = match self.restored_cause(step, &events).await? {
-            Some(cause) if cause.subscriber.kind() == Kind::Absent => {
+            Some(cause) if cause.subscriber.kind() == HandlerKind::Absent => {
                 ExecutionEnd::Failed(Failure::Reject(Unrepeatable("this build does not have its subscriber").into()))
             }
             Some(cause) => self.handle(cause, events).await,
@@ -114,7 +114,7 @@ impl Work for Redoer<'_> {
         Ok(letters::release(self.database.pool(), letter).await?)
     }
 
-    async fn hold(&self, step: &Step, now: &str) -> Result<(), RecoveryError> {
+    async fn hold(&self, step: &LostStep, now: &str) -> Result<(), RecoveryError> {
         let events = self.events(&step.sequences).await?;
         let cause = self.restored_cause(step, &events).await?;
         let database = self.database.clone();
@@ -180,7 +180,7 @@ impl Redoer<'_> {
 
     /// The delivery that published `events`. If they show that its call gave up, that is stored again, so that neither the redo
     /// nor a later redrive calls.
-    async fn restored_cause(&self, step: &Step, events: &[StoredEvent]) -> Result<Option<Cause>, RecoveryError> {
+    async fn restored_cause(&self, step: &LostStep, events: &[StoredEvent]) -> Result<Option<Cause>, RecoveryError> {
         let cause = self.cause(step, events).await?;
         let last_error = events.first().and_then(|event| event.metadata().extension(envelope::headers::CE_GAVEUP));
         if let Some((cause, error)) = cause.as_ref().zip(last_error) {
@@ -189,7 +189,7 @@ impl Redoer<'_> {
         Ok(cause)
     }
 
-    async fn cause(&self, step: &Step, events: &[StoredEvent]) -> Result<Option<Cause>, RecoveryError> {
+    async fn cause(&self, step: &LostStep, events: &[StoredEvent]) -> Result<Option<Cause>, RecoveryError> {
         if let Some(missed) = &step.cause {
             return self.delivery_of(missed).await;
         }

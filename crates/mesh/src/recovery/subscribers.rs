@@ -7,7 +7,7 @@ use ordering::recovery::{Handler, Missed, Standing};
 use protocol::nats::{DeclaredSubscriber, KeyOrder};
 
 use crate::delivery::{ErasedSubscriber, Incoming, Registry};
-use crate::handler::kind::Kind;
+use crate::handler::kind::HandlerKind;
 use crate::handler::saga::outline::SagaOutline;
 use crate::nats::stream::{Stream, StreamError};
 
@@ -58,7 +58,7 @@ impl<'a> Subscribers<'a> {
             Some(Missed {
                 turn,
                 open_call: (subscriber.kind().calls_outside() && standing == Standing::Open).then(|| message.id()),
-                keeps_key_order: subscriber.kind() != Kind::Absent && self.key_order.includes(name),
+                keeps_key_order: subscriber.kind() != HandlerKind::Absent && self.key_order.includes(name),
                 handler: self.handler(&**subscriber, message),
                 ..delivery(message, name, standing)
             })
@@ -67,13 +67,16 @@ impl<'a> Subscribers<'a> {
     }
 
     fn handler(&self, subscriber: &dyn ErasedSubscriber, message: &Incoming) -> Handler {
-        if subscriber.kind() == Kind::Absent {
+        if subscriber.kind() == HandlerKind::Absent {
             return Handler::Absent;
         }
         self.state_of(subscriber.name(), message.raw()).map_or(Handler::Plain, |(saga, key)| Handler::Step {
             // An ordering key has no space.
             state: format!("{saga} {key}"),
-            is_pure: matches!(subscriber.kind(), Kind::Batch | Kind::LibraryStep { has_transaction: false, .. }),
+            is_pure: matches!(
+                subscriber.kind(),
+                HandlerKind::Batch | HandlerKind::LibraryStep { has_transaction: false, .. }
+            ),
         })
     }
 }

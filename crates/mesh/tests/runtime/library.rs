@@ -3,7 +3,7 @@
 use std::sync::OnceLock;
 
 use sagamesh::Verdict;
-use sagamesh::remote::Kind;
+use sagamesh::remote::HandlerKind;
 use sagamesh::testing::TestBed;
 use serde_json::{Value, json};
 use sqlx::PgPool;
@@ -29,7 +29,7 @@ async fn a_step_is_asked_again_without_an_attempt_until_the_state_that_it_got_is
     };
     let database = database().await;
     let pool = POOL.get_or_init(|| database.pool().clone());
-    let kind = Kind::LibraryStep { saga: "tally", version: 1, key: Some("n"), has_transaction: false };
+    let kind = HandlerKind::LibraryStep { saga: "tally", version: 1, key: Some("n"), has_transaction: false };
     let bed = TestBed::new(on_library::<Opened, _>(kind, step), pool.clone());
 
     let verdicts = bed.deliver(&Opened { id: Uuid::from_u128(1), n: 42 }).await.unwrap();
@@ -58,7 +58,7 @@ async fn a_state_and_its_deadlines_are_found_under_a_uuid_in_either_case() {
     };
     let database = database().await;
     let pool = database.pool();
-    let kind = Kind::LibraryStep { saga: "tally", version: 1, key: None, has_transaction: false };
+    let kind = HandlerKind::LibraryStep { saga: "tally", version: 1, key: None, has_transaction: false };
     let bed = TestBed::new(on_library::<Opened, _>(kind, step), pool.clone());
     let scheduled = "select count(*) from mesh.scheduled";
     bed.deliver(&Opened { id, n: 1 }).await.unwrap();

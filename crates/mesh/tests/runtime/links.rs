@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use envelope::{HOPS_MAX, Metadata, RawMessage, headers, ids};
 use sagamesh::prelude::*;
-use sagamesh::remote::Kind;
+use sagamesh::remote::HandlerKind;
 use sagamesh::testing::{SagaTest, TestBed, message};
 use sagamesh::{ParkReason, PublishError, Verdict};
 use serde_json::{Value, json};
@@ -80,7 +80,7 @@ async fn a_started_flow_has_the_same_headers_from_rust_a_librarys_step_and_mesh_
     let database = database().await;
     let pool = database.pool();
     let in_rust = TestBed::new(service().subscribe(StartAnother), pool.clone());
-    let kind = Kind::LibraryStep { saga: "waitlist", version: 1, key: None, has_transaction: false };
+    let kind = HandlerKind::LibraryStep { saga: "waitlist", version: 1, key: None, has_transaction: false };
     let step = |_| async { Ok(json!({ "state": 1, "effects": [effect(STARTED, true)] })) };
     let in_library = TestBed::new(on_library::<Opened, _>(kind, step), pool.clone());
 

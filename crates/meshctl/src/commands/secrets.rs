@@ -84,7 +84,7 @@ pub(crate) enum Verb {
         /// The user
         user: String,
         /// The step
-        step: Step,
+        step: RotationStep,
     },
     /// Replace the NATS certificates and their CA, in three steps; wait until the cluster has picked up each step before the next
     ///
@@ -97,7 +97,7 @@ pub(crate) enum Verb {
         #[command(flatten)]
         folder: Folder,
         /// The step
-        step: Step,
+        step: RotationStep,
     },
     /// Remove a user and its keys; for a service, also remove its deploy user, and with a team's last one its read-only user
     Revoke {
@@ -129,7 +129,7 @@ pub(crate) struct Folder {
 
 /// A step of a rotation. Servers and pods see a changed object at different times, so one step would lock a service out.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-pub(crate) enum Step {
+pub(crate) enum RotationStep {
     /// Accept the new key or certificate alongside the old one
     Add,
     /// Start using the new one

@@ -1,6 +1,6 @@
 //! Decides what a service redoes after its database has lost commits, and in which order.
 //!
-//! A lost transaction that published is a [`Step`]. The stream proves that it committed, and roughly when. A missed delivery
+//! A lost transaction that published is a [`LostStep`]. The stream proves that it committed, and roughly when. A missed delivery
 //! without events in the stream is *quiet*: it published nothing, or it never committed, because it was being retried or was
 //! parked. A commit cannot be rolled back, so a quiet delivery that runs too early can make a step diverge for good.
 //!
@@ -18,7 +18,7 @@ mod search;
 mod steps;
 
 pub use lost::{Handler, Lost, Missed, Standing};
-pub use steps::Step;
+pub use steps::LostStep;
 
 /// The actions that redo steps and deliveries.
 pub trait Work: Sync {
@@ -28,7 +28,7 @@ pub trait Work: Sync {
     type State: Clone + Send + Sync;
 
     /// Commits a step if it publishes the same events again. The inner error completes the phrase "now it".
-    fn repeat(&self, step: &Step) -> impl Future<Output = Result<Result<(), String>, Self::Error>> + Send;
+    fn repeat(&self, step: &LostStep) -> impl Future<Output = Result<Result<(), String>, Self::Error>> + Send;
 
     /// Commits a delivery if it publishes nothing. Returns whether it is settled.
     fn handle_quietly(&self, missed: &Missed) -> impl Future<Output = Result<bool, Self::Error>> + Send;
@@ -46,7 +46,7 @@ pub trait Work: Sync {
     fn release(&self, letter: i64) -> impl Future<Output = Result<(), Self::Error>> + Send;
 
     /// Holds a step for an operator.
-    fn hold(&self, step: &Step, now: &str) -> impl Future<Output = Result<(), Self::Error>> + Send;
+    fn hold(&self, step: &LostStep, now: &str) -> impl Future<Output = Result<(), Self::Error>> + Send;
 }
 
 /// The result of [`Work::rehearse`].

@@ -10,14 +10,14 @@ use uuid::Uuid;
 use super::Work;
 use super::lost::{Handler, Missed, Place, Standing};
 use super::plan::{Quiet, Wait};
-use super::steps::Step;
+use super::steps::LostStep;
 
 /// The maximum number of later steps that may overtake a diverged one, and of diverged steps that may wait at a time.
 const DEFERRED_MAX: usize = 256;
 
 /// Redoes or holds every step, and returns the deliveries that are not settled. `calls` run only for a step that diverges.
 pub(super) async fn run<W: Work>(
-    steps: &[Step],
+    steps: &[LostStep],
     quiet: Vec<Quiet>,
     calls: Vec<Missed>,
     work: &W,
@@ -52,7 +52,7 @@ enum Reach {
 
 struct Order<'a, W> {
     work: &'a W,
-    steps: &'a [Step],
+    steps: &'a [LostStep],
     /// Quiet deliveries that are not settled, by key.
     quiet: HashMap<String, VecDeque<Quiet>>,
     /// Quiet deliveries that no step has passed yet.
@@ -81,7 +81,7 @@ struct Spare {
 }
 
 impl<'a, W: Work> Order<'a, W> {
-    fn new(steps: &'a [Step], quiet: Vec<Quiet>, calls: Vec<Missed>, work: &'a W) -> Self {
+    fn new(steps: &'a [LostStep], quiet: Vec<Quiet>, calls: Vec<Missed>, work: &'a W) -> Self {
         let mut order = Self {
             work,
             steps,
@@ -301,7 +301,7 @@ impl<'a, W: Work> Order<'a, W> {
 
     /// Tries quiet deliveries out of order, since a redrive or `within_replica` may reorder the events of a key. Returns true if
     /// one was settled.
-    async fn handle_out_of_order(&mut self, step: &Step) -> Result<bool, W::Error> {
+    async fn handle_out_of_order(&mut self, step: &LostStep) -> Result<bool, W::Error> {
         for key in &step.keys {
             let Some(lane) = self.quiet.get_mut(key) else { continue };
             for position in 0..lane.partition_point(|quiet| quiet.missed.place() < step.published_at) {

@@ -7,7 +7,7 @@ use uuid::Uuid;
 use super::Work;
 use super::lost::{Handler, Missed, Place, Standing};
 use super::search::{Candidate, Search, Slot};
-use super::steps::{self, Step};
+use super::steps::{self, LostStep};
 
 /// The rehearsals that one recovery may spend on searches that find nothing. The service is not ready meanwhile.
 const REHEARSALS_IN_VAIN_MAX: usize = 40_000;
@@ -44,10 +44,10 @@ struct Placed {
 
 /// Returns the steps in the order in which they are tried, and the quiet deliveries that are not among them.
 pub(super) async fn plan<W: Work>(
-    steps: Vec<Step>,
+    steps: Vec<LostStep>,
     quiet: Vec<Missed>,
     work: &W,
-) -> Result<(Vec<Step>, Vec<Quiet>), W::Error> {
+) -> Result<(Vec<LostStep>, Vec<Quiet>), W::Error> {
     let (mut steps, quiet) = promote(steps, quiet);
     let mut placed = Placed::default();
     let mut budget = REHEARSALS_IN_VAIN_MAX;
@@ -60,7 +60,7 @@ pub(super) async fn plan<W: Work>(
     let mut ranks: Vec<(usize, Place)> = (0..steps.len()).map(|index| (index, Place::of_event(u64::MAX))).collect();
     let mut quiet: Vec<Option<Missed>> = quiet.into_iter().map(Some).collect();
     for (index, due) in placed.quiet {
-        let step = Step::of(quiet[index].take(), steps[due].published_at);
+        let step = LostStep::of(quiet[index].take(), steps[due].published_at);
         ranks.push((due, step.place()));
         steps.push(step);
     }
@@ -87,7 +87,7 @@ pub(super) async fn plan<W: Work>(
 
 /// Makes a step of each quiet delivery of a saga that a step outside its state could not have passed. It had committed, so the
 /// search has to find an order in which it publishes nothing.
-fn promote(steps: Vec<Step>, quiet: Vec<Missed>) -> (Vec<Step>, Vec<Missed>) {
+fn promote(steps: Vec<LostStep>, quiet: Vec<Missed>) -> (Vec<LostStep>, Vec<Missed>) {
     let lanes = steps::by_cause_key(&steps);
     let mut rest = Vec::new();
     let mut promoted = vec![Vec::new(); steps.len()];
@@ -98,7 +98,7 @@ fn promote(steps: Vec<Step>, quiet: Vec<Missed>) -> (Vec<Step>, Vec<Missed>) {
             lane.map_or(&[][..], |lane| &lane[lane.partition_point(|(_, cause)| cause.sequence <= missed.sequence)..]);
         match later.iter().find(|(_, cause)| missed.binds(cause)) {
             Some((index, cause)) if cause.handler != missed.handler => {
-                promoted[*index].push(Step::of(Some(missed), steps[*index].published_at));
+                promoted[*index].push(LostStep::of(Some(missed), steps[*index].published_at));
             }
             _ => rest.push(missed),
         }
@@ -122,7 +122,7 @@ struct Saga {
 }
 
 /// The saga states whose order can be rehearsed. A step that takes a transaction may read rows that are not redone yet.
-fn sagas<'a>(steps: &'a [Step], quiet: &'a [Missed]) -> BTreeMap<&'a str, Saga> {
+fn sagas<'a>(steps: &'a [LostStep], quiet: &'a [Missed]) -> BTreeMap<&'a str, Saga> {
     let mut sagas: BTreeMap<&str, Saga> = BTreeMap::new();
     let causes = steps.iter().enumerate().filter_map(|(index, step)| Some((true, index, step.cause.as_ref()?)));
     for (is_step, index, missed) in causes.chain(quiet.iter().enumerate().map(|(index, it)| (false, index, it))) {
@@ -176,7 +176,7 @@ struct Timeline<'a> {
 }
 
 impl<'a> Timeline<'a> {
-    fn of(steps: &'a [Step], quiet: &'a [Missed]) -> Self {
+    fn of(steps: &'a [LostStep], quiet: &'a [Missed]) -> Self {
         let reached = steps.iter().scan(Place::default(), |reached, step| {
             *reached = step.cause.as_ref().map_or(*reached, |cause| cause.place().max(*reached));
             Some(*reached)
@@ -216,7 +216,7 @@ struct Doubts<'a> {
 }
 
 impl<'a> Doubts<'a> {
-    fn of(steps: &'a [Step]) -> Self {
+    fn of(steps: &'a [LostStep]) -> Self {
         let mut flows: HashMap<Uuid, Vec<_>> = HashMap::new();
         for (index, step) in steps.iter().enumerate() {
             if let Some(Missed { flow: Some(flow), key, .. }) = &step.cause {

@@ -21,7 +21,7 @@ use std::collections::{BTreeSet, HashSet, VecDeque};
 
 use super::Work;
 use super::lost::Missed;
-use super::steps::Step;
+use super::steps::LostStep;
 
 /// How many fitted steps the search for the next one may still change, and how many later ones may take its turn.
 const WINDOW: usize = 8;
@@ -102,7 +102,7 @@ struct Tried {
 
 pub(super) struct Search<'a, W: Work> {
     work: &'a W,
-    steps: &'a [Step],
+    steps: &'a [LostStep],
     candidates: &'a [Candidate<'a>],
     /// The state's steps that are not fitted yet.
     upcoming: VecDeque<usize>,
@@ -116,7 +116,7 @@ pub(super) struct Search<'a, W: Work> {
 }
 
 impl<'a, W: Work> Search<'a, W> {
-    pub(super) fn new(work: &'a W, steps: &'a [Step], own: &[usize], candidates: &'a [Candidate<'a>]) -> Self {
+    pub(super) fn new(work: &'a W, steps: &'a [LostStep], own: &[usize], candidates: &'a [Candidate<'a>]) -> Self {
         let upcoming = own.iter().copied().collect();
         let pool = (0..candidates.len()).collect();
         let settled = Vec::new();
@@ -329,7 +329,7 @@ impl<'a, W: Work> Search<'a, W> {
                 }
             }
             left_out.extend(slot.quiet.iter().filter(|candidate| !has_run.contains(candidate)));
-            let Step { cause: Some(cause), sequences, .. } = &self.steps[slot.step] else { return Ok(None) };
+            let LostStep { cause: Some(cause), sequences, .. } = &self.steps[slot.step] else { return Ok(None) };
             self.rehearsals += 1;
             let Some(now) = self.work.rehearse(cause, state.as_ref(), sequences).await? else { return Ok(None) };
             let repeats = if sequences.is_empty() { now.differences == 0 } else { now.repeats };

@@ -14,7 +14,7 @@ const COMPARED_MAX: usize = 32;
 
 /// One lost transaction that published, or a quiet delivery that a rehearsal has placed among those.
 #[derive(Debug, Clone)]
-pub struct Step {
+pub struct LostStep {
     /// The stream sequences of its events, beginning with the first that it published.
     pub sequences: Vec<u64>,
     /// `None` for a request, a timer tick, and a delivery that was not found.
@@ -27,7 +27,7 @@ pub struct Step {
     pub(super) keys: Vec<String>,
 }
 
-impl Step {
+impl LostStep {
     pub(super) fn of(cause: Option<Missed>, published_at: Place) -> Self {
         let keys = cause.iter().map(|cause| cause.key.clone()).collect();
         Self { sequences: Vec::new(), cause, published_at, event_keys: Vec::new(), keys }
@@ -45,13 +45,13 @@ impl Step {
 }
 
 /// Groups events by their transaction, and separates their causes from the quiet deliveries.
-pub(super) fn group(lost: Vec<Lost>, missed: Vec<Missed>) -> (Vec<Step>, Vec<Missed>) {
+pub(super) fn group(lost: Vec<Lost>, missed: Vec<Missed>) -> (Vec<LostStep>, Vec<Missed>) {
     let mut causes: HashMap<(Uuid, &str), usize> = HashMap::new();
     for (index, missed) in missed.iter().enumerate().rev() {
         causes.extend(missed.id.map(|id| ((id, missed.subscriber), index)));
     }
     let mut missed: Vec<Option<Missed>> = missed.into_iter().map(Some).collect();
-    let mut steps = Vec::<Step>::new();
+    let mut steps = Vec::<LostStep>::new();
     let mut by_cause = HashMap::new();
     for event in in_outbox_order(lost) {
         let index = *by_cause
@@ -59,7 +59,7 @@ pub(super) fn group(lost: Vec<Lost>, missed: Vec<Missed>) -> (Vec<Step>, Vec<Mis
             .or_insert(steps.len());
         if index == steps.len() {
             let cause = event.causation_id.and_then(|id| causes.get(&(id, event.emitter.as_str())).copied());
-            steps.push(Step::of(cause.and_then(|index| missed[index].take()), Place::of_event(event.sequence)));
+            steps.push(LostStep::of(cause.and_then(|index| missed[index].take()), Place::of_event(event.sequence)));
         }
         if event.causation_id.is_none() {
             // The later events of a request name its first as their cause.
@@ -91,7 +91,7 @@ fn in_outbox_order(mut lost: Vec<Lost>) -> Vec<Lost> {
 }
 
 /// Splits off the open calls that no step of their key follows, and the later deliveries of their keys.
-pub(super) fn set_calls_aside(steps: &[Step], quiet: Vec<Missed>) -> (Vec<Missed>, Vec<Missed>) {
+pub(super) fn set_calls_aside(steps: &[LostStep], quiet: Vec<Missed>) -> (Vec<Missed>, Vec<Missed>) {
     let mut last_steps: HashMap<&str, u64> = HashMap::new();
     for step in steps {
         for key in &step.keys {
@@ -111,7 +111,7 @@ pub(super) fn set_calls_aside(steps: &[Step], quiet: Vec<Missed>) -> (Vec<Missed
 }
 
 /// The indices of the steps by the key of their cause, each list in the order of the causes.
-pub(super) fn by_cause_key(steps: &[Step]) -> HashMap<&str, Vec<(usize, &Missed)>> {
+pub(super) fn by_cause_key(steps: &[LostStep]) -> HashMap<&str, Vec<(usize, &Missed)>> {
     let mut lanes: HashMap<&str, Vec<(usize, &Missed)>> = HashMap::new();
     for (index, cause) in steps.iter().enumerate().filter_map(|(index, step)| Some((index, step.cause.as_ref()?))) {
         lanes.entry(&cause.key).or_default().push((index, cause));
@@ -122,7 +122,7 @@ pub(super) fn by_cause_key(steps: &[Step]) -> HashMap<&str, Vec<(usize, &Missed)
 
 /// Returns the indices of the steps in their given order, except that a step waits for those that must have committed before it.
 /// `pairs` names further ones, each as the earlier and the later index.
-pub(super) fn sort(steps: &[Step], mut pairs: Vec<(usize, usize)>) -> Vec<usize> {
+pub(super) fn sort(steps: &[LostStep], mut pairs: Vec<(usize, usize)>) -> Vec<usize> {
     pairs.extend(pairs_by_events(steps));
     pairs.extend(pairs_by_causes(steps, |(_, earlier), (_, later)| earlier.binds(later)));
     let mut awaited = vec![0_usize; steps.len()];
@@ -154,7 +154,7 @@ pub(super) fn arrange<T>(items: Vec<T>, order: &[usize]) -> Vec<T> {
 }
 
 /// The events of one key are in the order of their commits.
-fn pairs_by_events(steps: &[Step]) -> Vec<(usize, usize)> {
+fn pairs_by_events(steps: &[LostStep]) -> Vec<(usize, usize)> {
     let mut events = Vec::new();
     for (index, step) in steps.iter().enumerate() {
         events.extend(step.event_keys.iter().zip(&step.sequences).map(|(key, sequence)| (key, sequence, index)));
@@ -172,7 +172,7 @@ fn pairs_by_events(steps: &[Step]) -> Vec<(usize, usize)> {
 
 /// The steps whose causes have one key, and which `are_ordered` by their indices and causes, unless their events show the order.
 fn pairs_by_causes(
-    steps: &[Step],
+    steps: &[LostStep],
     are_ordered: impl Fn((usize, &Missed), (usize, &Missed)) -> bool,
 ) -> Vec<(usize, usize)> {
     let mut pairs = Vec::new();

@@ -4,7 +4,7 @@ use std::sync::{Mutex, MutexGuard};
 
 use fastrand::Rng;
 use futures_util::FutureExt;
-use ordering::recovery::{self, Lost, Missed, Rehearsed, Standing, Step, Work};
+use ordering::recovery::{self, Lost, LostStep, Missed, Rehearsed, Standing, Work};
 
 use crate::checks::Checks;
 use crate::database::{Database, Delivery, Kept};
@@ -162,7 +162,7 @@ impl Work for Promoted<'_> {
     type Error = Stop;
     type State = Rows;
 
-    async fn repeat(&self, step: &Step) -> Result<Result<(), String>, Stop> {
+    async fn repeat(&self, step: &LostStep) -> Result<Result<(), String>, Stop> {
         self.handle(step.cause.as_ref().expect("only deliveries publish"), &step.sequences)
     }
 
@@ -188,7 +188,7 @@ impl Work for Promoted<'_> {
         Ok(())
     }
 
-    async fn hold(&self, step: &Step, now: &str) -> Result<(), Stop> {
+    async fn hold(&self, step: &LostStep, now: &str) -> Result<(), Stop> {
         let cause = delivery(step.cause.as_ref().expect("only deliveries publish"));
         self.checks.before_hold(cause, now).map_err(Stop::Violation)?;
         self.begin()?.held.push(cause);

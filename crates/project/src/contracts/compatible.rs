@@ -7,7 +7,7 @@ mod reading;
 
 use serde_json::Value;
 
-use reading::{Difference, Kind, differences};
+use reading::{Difference, DifferenceKind, differences};
 
 /// The fields of `x-event` that are part of the contract.
 const EVENT: [&str; 3] = ["type", "publisher", "key"];
@@ -19,24 +19,24 @@ pub fn problems(earlier: &Value, later: &Value) -> Vec<String> {
     };
     let for_earlier_readers =
         differences("body", earlier, later).into_iter().map(|Difference { path, kind }| match kind {
-            Kind::Constraint { name, reader, writer } | Kind::Other { name, reader, writer } => {
+            DifferenceKind::Constraint { name, reader, writer } | DifferenceKind::Other { name, reader, writer } => {
                 changed(&path, &name, &reader, &writer)
             }
-            Kind::Optional => format!("{path} was required and is optional"),
-            Kind::Missing | Kind::Absent => format!("{path} was removed"),
-            Kind::UnknownCode(code) => format!("{path}: the code {code} was added to a closed set"),
-            Kind::AbsentCode(code) => format!("{path}: the code {code} was removed"),
+            DifferenceKind::Optional => format!("{path} was required and is optional"),
+            DifferenceKind::Missing | DifferenceKind::Absent => format!("{path} was removed"),
+            DifferenceKind::UnknownCode(code) => format!("{path}: the code {code} was added to a closed set"),
+            DifferenceKind::AbsentCode(code) => format!("{path}: the code {code} was removed"),
         });
     let for_later_readers =
         differences("body", later, earlier).into_iter().filter_map(|Difference { path, kind }| match kind {
-            Kind::Constraint { name, reader, writer } | Kind::Other { name, reader, writer } => {
+            DifferenceKind::Constraint { name, reader, writer } | DifferenceKind::Other { name, reader, writer } => {
                 Some(changed(&path, &name, &writer, &reader))
             }
-            Kind::Optional => Some(format!("{path} was optional and is required")),
-            Kind::Missing => Some(format!("{path} was added and is required")),
-            Kind::UnknownCode(code) => Some(format!("{path}: the code {code} was removed")),
+            DifferenceKind::Optional => Some(format!("{path} was optional and is required")),
+            DifferenceKind::Missing => Some(format!("{path} was added and is required")),
+            DifferenceKind::UnknownCode(code) => Some(format!("{path}: the code {code} was removed")),
             // A revision may add an optional field, and a code to an open set.
-            Kind::Absent | Kind::AbsentCode(_) => None,
+            DifferenceKind::Absent | DifferenceKind::AbsentCode(_) => None,
         });
     distinct(of_identity(earlier, later).chain(for_earlier_readers).chain(for_later_readers))
 }
@@ -44,22 +44,22 @@ pub fn problems(earlier: &Value, later: &Value) -> Vec<String> {
 /// Lists the consumer's needs that the publisher does not guarantee, each with its path.
 pub fn unmet(path: &str, need: &Value, schema: &Value) -> Vec<String> {
     let unmet = |Difference { path, kind }| match kind {
-        Kind::Constraint { name, reader, writer } if name == "type" => {
+        DifferenceKind::Constraint { name, reader, writer } if name == "type" => {
             Some(format!("{path} is read as {reader} and is {writer}"))
         }
-        Kind::Constraint { name, reader, writer } => {
+        DifferenceKind::Constraint { name, reader, writer } => {
             Some(format!("{path} is read with {name} {reader}, and its {name} is {}", shown(&writer)))
         }
-        Kind::Optional | Kind::Missing => Some(format!("{path} is relied on and not guaranteed")),
-        Kind::UnknownCode(code) => Some(format!("{path} is read without the code {code}")),
-        Kind::Absent | Kind::AbsentCode(_) | Kind::Other { .. } => None,
+        DifferenceKind::Optional | DifferenceKind::Missing => Some(format!("{path} is relied on and not guaranteed")),
+        DifferenceKind::UnknownCode(code) => Some(format!("{path} is read without the code {code}")),
+        DifferenceKind::Absent | DifferenceKind::AbsentCode(_) | DifferenceKind::Other { .. } => None,
     };
     distinct(differences(path, need, schema).into_iter().filter_map(unmet))
 }
 
 /// The paths of the optional fields that a consumer reads and the publisher does not have. Such a consumer decodes every body.
 pub fn absent(need: &Value, schema: &Value) -> Vec<String> {
-    let absent = differences("body", need, schema).into_iter().filter(|it| it.kind == Kind::Absent);
+    let absent = differences("body", need, schema).into_iter().filter(|it| it.kind == DifferenceKind::Absent);
     distinct(absent.map(|it| it.path))
 }
 

@@ -9,7 +9,7 @@ use sagamesh_contracts::flow::Flow as Declaration;
 
 /// One kind of flow, with its way to success.
 #[derive(Debug)]
-pub struct Kind {
+pub struct FlowKind {
     /// Its entry, ends and steps, whether they are declared or follow from the roles.
     pub declaration: Declaration,
     /// Whether the project declares it. Otherwise it follows from the roles, and any end of the catalogue ends it.
@@ -20,7 +20,7 @@ pub struct Kind {
     requested: BTreeSet<String>,
 }
 
-impl Kind {
+impl FlowKind {
     pub(super) fn new(declaration: &Declaration, catalogue: &Catalogue, graph: &Graph) -> Self {
         let entry = &declaration.entry;
         let is_declared = catalogue.flows.iter().any(|flow| flow.entry == *entry && !flow.terminal.is_empty());

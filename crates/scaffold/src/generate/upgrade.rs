@@ -1,6 +1,6 @@
 //! `upgrade`: brings a project of an earlier release up to date.
 //!
-//! Each [`Step`] makes a [`Draft`] on top of the steps that were accepted before it, and nothing is written before the last
+//! Each [`UpgradeStep`] makes a [`Draft`] on top of the steps that were accepted before it, and nothing is written before the last
 //! answer. The steps judge a project by its files alone, so it keeps no record of its upgrades.
 //!
 //! When you change a template, a test that compares upgraded projects with new ones fails. Then copy the template's released
@@ -39,7 +39,7 @@ use crate::library_version::CURRENT;
 use crate::sync::plan::Plan;
 use crate::sync::{self, SyncFiles};
 use draft::{Draft, Task};
-use step::Step;
+use step::UpgradeStep;
 
 /// For each release, the templates that have changed since, and the checksums of libraries that came without any.
 static RELEASED: Dir<'_> = include_dir!("$CARGO_MANIFEST_DIR/templates/released");
@@ -56,7 +56,7 @@ pub struct Upgrade {
     yes: bool,
     /// Leave out these steps, separated by commas
     #[arg(long, value_enum, value_name = "STEP", value_delimiter = ',')]
-    skip: Vec<Step>,
+    skip: Vec<UpgradeStep>,
     /// Sagamesh's libraries, as for `init` [default: what this program was installed from]
     #[arg(long, value_name = "PATH_OR_GIT_URL")]
     mesh: Option<String>,
@@ -68,7 +68,7 @@ pub struct Upgrade {
 /// A step that has something to change.
 #[derive(Serialize)]
 struct Proposal {
-    step: Step,
+    step: UpgradeStep,
     explanation: &'static str,
     diff: String,
     accepted: bool,
@@ -78,7 +78,7 @@ struct Proposal {
 struct Report {
     version: &'static str,
     steps: Vec<Proposal>,
-    skipped: Vec<Step>,
+    skipped: Vec<UpgradeStep>,
     by_hand: Vec<Task>,
     /// Whether any step was applied.
     written: bool,
@@ -117,7 +117,7 @@ impl Upgrade {
     fn propose(&self, project: &Project, is_preview: bool, format: Format) -> anyhow::Result<(Plan, Report)> {
         let mut plan = Plan::new(&project.root);
         let mut report = Report { version: CURRENT, ..Report::default() };
-        for &step in <Step as clap::ValueEnum>::value_variants() {
+        for &step in <UpgradeStep as clap::ValueEnum>::value_variants() {
             let mut draft = Draft::new(project, plan.clone());
             // A skipped step is drafted too, because that of the library refuses a newer project.
             step.draft(&mut draft, self.mesh.as_deref())?;

@@ -32,7 +32,7 @@ pub struct Saga {
 
 /// The declarations that make a subscriber a saga's step.
 #[derive(Debug)]
-pub struct Step {
+pub struct SagaStep {
     /// The name of the saga that it belongs to.
     pub saga: String,
     /// The field of the body that holds the saga's key, if that is not the event's.
@@ -196,7 +196,8 @@ pub(super) fn step(saga: &str, key: &Spanned<String>, table: &Table, service: &s
     }
     check_batch(table)?;
     let has_transaction = table.transaction.as_ref().is_some_and(|it| *it.get_ref());
-    let step = Step { saga: saga.to_owned(), key: table.key.as_ref().map(|it| it.get_ref().clone()), has_transaction };
+    let step =
+        SagaStep { saga: saga.to_owned(), key: table.key.as_ref().map(|it| it.get_ref().clone()), has_transaction };
     let subscriber = subscriber(name.clone(), Address::Path(format!("/mesh/steps/{name}")), table, service)?;
     Ok(Subscriber { step: Some(step), ..subscriber })
 }

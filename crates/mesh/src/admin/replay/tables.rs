@@ -20,7 +20,7 @@ use crate::base::recorded_tables::RecordedTables;
 use layout::{Layout, Row};
 use recorded::Record;
 pub(crate) use restore::Restorer;
-use step::Step;
+use step::RecordedStep;
 
 /// A table with rows that a flow reads and does not create. Register it with [`Service::capture`](crate::Service::capture).
 ///
@@ -60,7 +60,7 @@ pub(super) struct CapturedRows {
     is_unchanged: bool,
     /// Present if the table is captured as found.
     #[serde(rename = "mesh.steps", default, skip_serializing_if = "Option::is_none")]
-    steps: Option<Vec<Step>>,
+    steps: Option<Vec<RecordedStep>>,
     /// See [`capture::state::Sections::leave_undisturbed`].
     #[serde(rename = "mesh.undisturbed", default, skip_serializing)]
     is_undisturbed: bool,
@@ -179,10 +179,11 @@ impl CapturedRows {
         }
         self.steps = table.is_recorded.then(|| records.iter_mut().filter_map(|it| it.take_step(&layout)).collect());
         self.drop_recorded_rows(&layout);
-        let rows: Vec<Row> = self.steps.iter().flatten().flat_map(Step::rows).chain(&self.rows).cloned().collect();
+        let rows: Vec<Row> =
+            self.steps.iter().flatten().flat_map(RecordedStep::rows).chain(&self.rows).cloned().collect();
         documents.push(layout::to_list(&rows));
         // A generated column can spell out personal ones, and a replay computes it anew.
-        for row in self.steps.iter_mut().flatten().flat_map(Step::rows_mut).chain(&mut self.rows) {
+        for row in self.steps.iter_mut().flatten().flat_map(RecordedStep::rows_mut).chain(&mut self.rows) {
             row.retain(|column, _| !layout.is_derived(column) || table.keys.contains_key(column.as_str()));
         }
         Ok(())
@@ -191,7 +192,7 @@ impl CapturedRows {
     /// Drops the rows of the capture's time that a step has seen, or has looked for before they existed.
     fn drop_recorded_rows(&mut self, layout: &Layout) {
         let steps = self.steps.as_deref().unwrap_or_default();
-        let seen: HashSet<String> = steps.iter().flat_map(Step::rows).map(|row| layout.id(row)).collect();
+        let seen: HashSet<String> = steps.iter().flat_map(RecordedStep::rows).map(|row| layout.id(row)).collect();
         self.rows.retain(|row| !seen.contains(&layout.id(row)) && !steps.iter().any(|step| step.selects(row)));
     }
 }

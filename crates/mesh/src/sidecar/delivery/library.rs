@@ -19,7 +19,7 @@ use crate::delivery::registry::{
 };
 use crate::handler::call::{Call, GaveUp};
 use crate::handler::failure::Failure;
-use crate::handler::kind::Kind;
+use crate::handler::kind::HandlerKind;
 use crate::handler::saga::check::StateType;
 use crate::handler::saga::outline::SagaOutline;
 use crate::handler::subscriber::Handled;
@@ -75,7 +75,7 @@ impl Registry {
         for subscriber in subscribers.into_iter().map(Arc::new) {
             let RemoteSubscriber { name, kind, options, .. } = *subscriber;
             let (saga, field, is_pure) = match kind {
-                Kind::LibraryStep { saga, key, has_transaction, .. } => {
+                HandlerKind::LibraryStep { saga, key, has_transaction, .. } => {
                     (sagas.iter().find(|it| it.outline.name == saga).cloned(), key, !has_transaction)
                 }
                 _ => (None, None, false),
@@ -105,7 +105,7 @@ impl Registry {
 fn sagas(program: &Arc<dyn Program>, subscribers: &[RemoteSubscriber]) -> Vec<Arc<RemoteSaga>> {
     let mut sagas: Vec<RemoteSaga> = Vec::new();
     for subscriber in subscribers {
-        let Kind::LibraryStep { saga: name, version, key, .. } = subscriber.kind else { continue };
+        let HandlerKind::LibraryStep { saga: name, version, key, .. } = subscriber.kind else { continue };
         let step = saga::step_outline(subscriber, key);
         match sagas.iter_mut().find(|saga| saga.outline.name == name) {
             Some(saga) => saga.outline.steps.push(step),
@@ -123,7 +123,7 @@ fn sagas(program: &Arc<dyn Program>, subscribers: &[RemoteSubscriber]) -> Vec<Ar
 impl OfLibrary {
     fn attempt(self: Arc<Self>, event: Arc<RemoteEvent>) -> Box<dyn Prepared> {
         match self.subscriber.kind {
-            Kind::LibraryCall => Box::new(Calling { of: self, event, result: None, gave_up: None }),
+            HandlerKind::LibraryCall => Box::new(Calling { of: self, event, result: None, gave_up: None }),
             _ => Box::new(Claiming(Arc::new(Request { of: self, event, ending: None }))),
         }
     }
@@ -143,7 +143,7 @@ impl RemoteClaim for Request {
     }
 
     fn step(&self) -> Result<Option<ClaimedStep>, Failure> {
-        let (Kind::LibraryStep { key: field, .. }, Some(saga)) = (self.of.subscriber.kind, &self.of.saga) else {
+        let (HandlerKind::LibraryStep { key: field, .. }, Some(saga)) = (self.of.subscriber.kind, &self.of.saga) else {
             return Ok(None);
         };
         saga.claimed_step(saga::key_of(&self.event.metadata, self.event.data.get().as_bytes(), field)?).map(Some)

@@ -15,7 +15,7 @@ use crate::delivery::calling::stored_result;
 use crate::delivery::registry::{Prepared, PreparedCall, Registry, RemoteClaim, Runs, Sending};
 use crate::handler::call::Call;
 use crate::handler::failure::Failure;
-use crate::handler::kind::{Kind, Mode};
+use crate::handler::kind::{HandlerKind, Mode};
 use crate::handler::subscriber::Handled;
 use crate::handler::tx::Tx;
 use crate::handler::tx::untyped::UntypedEvent;
@@ -70,7 +70,7 @@ impl Registry {
 
 impl Webhook {
     fn replies(&self) -> bool {
-        self.subscriber.kind == Kind::Webhook(Mode::Reply)
+        self.subscriber.kind == HandlerKind::Webhook(Mode::Reply)
     }
 
     /// The part of a reply that is published. The log names the rest.

@@ -15,7 +15,7 @@ use serde_json::value::RawValue;
 use uuid::Uuid;
 
 use crate::handler::failure::Failure;
-use crate::handler::kind::Kind;
+use crate::handler::kind::HandlerKind;
 use crate::handler::options::Options;
 use health::ProgramHealth;
 
@@ -30,7 +30,7 @@ pub struct RemoteSubscriber {
     /// The events that it may publish or schedule.
     pub publishes: Vec<EventType>,
     /// A webhook, or one of a library's kinds if it is among the subscribers of a [`Library`](library::Library).
-    pub kind: Kind,
+    pub kind: HandlerKind,
     /// The settings that its author has chosen.
     pub options: Options,
     /// Whether a replay starts a copy of the program. If not, a replay sends it nothing.

@@ -28,7 +28,7 @@ use crate::delivery::dead_letter::plan::Plan;
 use crate::delivery::registry::RemoteClaim;
 use crate::delivery::{ErasedSubscriber, Execution, ExecutionEnd, Prepared, Registry, Runs};
 use crate::handler::failure::Failure;
-use crate::handler::kind::Kind;
+use crate::handler::kind::HandlerKind;
 use crate::handler::tx::limits::SHARED_MAX;
 use crate::handler::tx::{Origin, Tx};
 use crate::sidecar::handler::library::EVENT;
@@ -68,7 +68,10 @@ impl SqlInbox {
     pub(crate) async fn rehearse(&self, registry: &Registry, filter: &Filter) -> sqlx::Result<Rehearsal> {
         let subscribers = registry.iter().map(|subscriber| subscriber.name()).collect();
         let plan = Plan::of(Action::Redrive, &preview::known(&self.pool, filter).await?, &subscribers);
-        let letters = if registry.iter().any(|it| matches!(it.kind(), Kind::LibraryClaim | Kind::LibraryStep { .. })) {
+        let letters = if registry
+            .iter()
+            .any(|it| matches!(it.kind(), HandlerKind::LibraryClaim | HandlerKind::LibraryStep { .. }))
+        {
             self.rehearse_each(registry, &plan.members).await
         } else {
             let mut tx = self.begin_rehearsal().await?;

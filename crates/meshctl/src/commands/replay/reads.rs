@@ -6,7 +6,7 @@ use super::usage::Usage;
 
 /// The tables that one step of a service has used.
 #[derive(Debug, Clone)]
-pub(super) struct Step {
+pub(super) struct StepReads {
     /// Its subscriber or operation.
     pub(super) handler: String,
     pub(super) tables: BTreeMap<String, Usage>,
@@ -28,7 +28,7 @@ pub(super) enum Origin {
 /// The tables on which `handler` depends, and whose rows the capture lacks. It depends on what it has read, and on what earlier
 /// steps had read when they wrote that.
 pub(super) fn uncaptured<'a>(
-    steps: &'a [Step],
+    steps: &'a [StepReads],
     handler: &str,
     origins: &BTreeMap<String, Origin>,
 ) -> BTreeSet<&'a str> {
@@ -80,7 +80,7 @@ mod tests {
             ("stock", Origin::Newer),
         ];
         let origins = BTreeMap::from(origins.map(|(table, origin)| (table.to_owned(), origin)));
-        let step = |(tables, number): (&&[(&str, Usage)], usize)| Step {
+        let step = |(tables, number): (&&[(&str, Usage)], usize)| StepReads {
             handler: number.to_string(),
             tables: tables.iter().map(|(table, usage)| ((*table).to_owned(), *usage)).collect(),
         };

@@ -25,11 +25,11 @@ pub(super) struct Summary {
     /// The flows whose file does not say what they write.
     pub(super) only_events: u64,
     /// The most frequent first.
-    kinds: Vec<Kind>,
+    kinds: Vec<ChangeGroup>,
 }
 
 #[derive(Debug, Clone, Serialize)]
-struct Kind {
+struct ChangeGroup {
     count: u64,
     /// The new behaviour, such as `now end with OrderCancelled`.
     change: String,
@@ -58,7 +58,7 @@ impl Summary {
             self.undecided += u64::from(!flow.missing.is_empty());
             let example = Example { file: file.to_owned(), flow_id: flow.flow_id, difference: first.clone() };
             let first_in = format!("{}/{}", first.service, first.subscriber);
-            self.add_kind(Kind { count: 1, change: change(flow, first), first_in, example });
+            self.add_kind(ChangeGroup { count: 1, change: change(flow, first), first_in, example });
         }
     }
 
@@ -76,7 +76,7 @@ impl Summary {
         self.undecided > 0 && self.undecided == self.differing
     }
 
-    fn add_kind(&mut self, kind: Kind) {
+    fn add_kind(&mut self, kind: ChangeGroup) {
         match self.kinds.iter().position(|known| known.change == kind.change && known.first_in == kind.first_in) {
             Some(index) => self.kinds[index].count += kind.count,
             None if self.kinds.len() < KINDS_MAX => self.kinds.push(kind),
@@ -150,7 +150,7 @@ impl Example {
 impl fmt::Display for Summary {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "{}", self.headline())?;
-        for Kind { count, change, first_in, example } in &self.kinds {
+        for ChangeGroup { count, change, first_in, example } in &self.kinds {
             let [captured, replayed] = example.values();
             let flows = HumanCount(self.flows);
             writeln!(f, "  {} of {flows} {}; first in {}", HumanCount(*count), Escaped(change), Escaped(first_in))?;
@@ -166,7 +166,7 @@ impl fmt::Display for Markdown<'_> {
         if !self.0.kinds.is_empty() {
             writeln!(f, "\n| flows | change | first in | example | captured | now |\n|--:|---|---|---|---|---|")?;
         }
-        for Kind { count, change, first_in, example } in &self.0.kinds {
+        for ChangeGroup { count, change, first_in, example } in &self.0.kinds {
             let [captured, replayed] = example.values();
             let cells =
                 [change, first_in, &example.flow_id.to_string(), &captured, &replayed].map(|text| code_cell(text));

@@ -11,7 +11,7 @@ use sandbox::stepped::SteppedMesh;
 use tokio::time::Instant;
 
 use super::advice;
-use super::reads::{self, Origin, Step};
+use super::reads::{self, Origin, StepReads};
 use super::usage::{Counters, Usage};
 use super::verdict::Lacks;
 
@@ -30,7 +30,7 @@ struct Database {
     service: Service,
     counters: Counters,
     /// The steps of the current flow.
-    steps: Vec<Step>,
+    steps: Vec<StepReads>,
     /// The tables that each operation used when it first failed.
     of_failures: BTreeMap<String, BTreeMap<String, Usage>>,
 }
@@ -149,7 +149,7 @@ impl Sandbox for Watched<'_> {
                 (Some(operation), Reply::Failed(_)) if is_request => database.take_late(operation).await?,
                 _ => database.counters.take().await?,
             };
-            database.steps.extend(handler.map(|handler| Step { handler, tables }));
+            database.steps.extend(handler.map(|handler| StepReads { handler, tables }));
         }
         Ok(reply)
     }

@@ -16,7 +16,7 @@ use project::permissions::{self, OPERATOR};
 use serde::{Deserialize, Serialize};
 
 use super::users::{Admitted, read_only_name};
-use super::{Accounts, Entry, Step};
+use super::{Accounts, Entry, RotationStep};
 
 const FILE: &str = "mesh.json";
 const VALUES: &str = "values";
@@ -146,22 +146,22 @@ impl Keyring {
     }
 
     /// Performs one step of a key rotation. The last step can be repeated, since its output may not have been applied.
-    pub(super) fn rotate(&self, user: &str, step: Step) -> anyhow::Result<()> {
+    pub(super) fn rotate(&self, user: &str, step: RotationStep) -> anyhow::Result<()> {
         self.has(user)?;
         let [current, next, old] = [Key::Current, Key::Next, Key::Old].map(|key| self.seeds().file(user, key));
         let due = match (step, next.exists(), old.exists()) {
-            (Step::Add, _, false) => return self.seeds().create(user, Key::Next),
-            (Step::Switch, true, _) => {
+            (RotationStep::Add, _, false) => return self.seeds().create(user, Key::Next),
+            (RotationStep::Switch, true, _) => {
                 if current.exists() {
                     rename(&current, &old)?;
                 }
                 return rename(&next, &current);
             }
-            (Step::Finish, false, true) => return remove(&old),
-            (Step::Switch, false, true) | (Step::Finish, false, false) => return Ok(()),
-            (Step::Add, _, true) => "finish",
-            (Step::Switch, false, false) => "add",
-            (Step::Finish, true, _) => "switch",
+            (RotationStep::Finish, false, true) => return remove(&old),
+            (RotationStep::Switch, false, true) | (RotationStep::Finish, false, false) => return Ok(()),
+            (RotationStep::Add, _, true) => "finish",
+            (RotationStep::Switch, false, false) => "add",
+            (RotationStep::Finish, true, _) => "switch",
         };
         Err(Failure::usage(format!("the next step for the key of {user} is `{due}`")))
     }

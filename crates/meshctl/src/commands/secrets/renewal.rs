@@ -11,7 +11,7 @@ use cli_base::json;
 use cli_base::outcome::Failure;
 use client::seeds::write_private;
 
-use super::Step;
+use super::RotationStep;
 use super::certificates::{self, FOR_CLIENTS, FOR_ROUTES};
 use super::keyring::Place;
 
@@ -47,31 +47,33 @@ fn phase(folder: &Path) -> Phase {
 }
 
 /// Performs one step of a renewal. The last step can be repeated, since its output may not have been applied.
-pub(super) fn take(step: Step, folder: &Path, place: &Place) -> anyhow::Result<()> {
+pub(super) fn take(step: RotationStep, folder: &Path, place: &Place) -> anyhow::Result<()> {
     let next = folder.join(NEXT);
     let old = folder.join(OLD);
     match (step, phase(folder)) {
-        (Step::Add, Phase::Idle | Phase::Added) => {
+        (RotationStep::Add, Phase::Idle | Phase::Added) => {
             certificates::create_for_clients(&next, place)?;
             certificates::verify(&next, place)?;
             certificates::create_for_routes(&next)
         }
-        (Step::Switch, Phase::Added) => {
+        (RotationStep::Switch, Phase::Added) => {
             certificates::verify(&next, place)?;
             for name in AUTHORITIES {
                 write_private(&old.join(name), &json::read_bytes(&folder.join(name))?)?;
             }
             promote(&next, folder)
         }
-        (Step::Switch, Phase::Switching) => promote(&next, folder),
-        (Step::Finish, Phase::Switched) => AUTHORITIES.iter().try_for_each(|name| {
+        (RotationStep::Switch, Phase::Switching) => promote(&next, folder),
+        (RotationStep::Finish, Phase::Switched) => AUTHORITIES.iter().try_for_each(|name| {
             let file = old.join(name);
             fs::remove_file(&file).with_context(|| format!("cannot remove {}", file.display()))
         }),
-        (Step::Switch, Phase::Switched) | (Step::Finish, Phase::Idle) => Ok(()),
-        (Step::Switch, Phase::Idle) => Err(due("add")),
-        (Step::Add, Phase::Switched) => Err(due("finish")),
-        (Step::Add, Phase::Switching) | (Step::Finish, Phase::Added | Phase::Switching) => Err(due("switch")),
+        (RotationStep::Switch, Phase::Switched) | (RotationStep::Finish, Phase::Idle) => Ok(()),
+        (RotationStep::Switch, Phase::Idle) => Err(due("add")),
+        (RotationStep::Add, Phase::Switched) => Err(due("finish")),
+        (RotationStep::Add, Phase::Switching) | (RotationStep::Finish, Phase::Added | Phase::Switching) => {
+            Err(due("switch"))
+        }
     }
 }
 

@@ -30,7 +30,7 @@ impl Work for Scripted {
     type Error = ();
     type State = ();
 
-    async fn repeat(&self, step: &Step) -> Result<Result<(), String>, ()> {
+    async fn repeat(&self, step: &LostStep) -> Result<Result<(), String>, ()> {
         Ok(if self.run(step.sequences[0]) { Ok(()) } else { Err("declines".to_owned()) })
     }
 
@@ -46,7 +46,7 @@ impl Work for Scripted {
         Ok(())
     }
 
-    async fn hold(&self, step: &Step, now: &str) -> Result<(), ()> {
+    async fn hold(&self, step: &LostStep, now: &str) -> Result<(), ()> {
         self.held.lock().unwrap().push((step.sequences[0], now.to_owned()));
         Ok(())
     }

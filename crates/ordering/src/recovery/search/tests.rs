@@ -6,7 +6,7 @@ use std::sync::Mutex;
 use futures_util::FutureExt;
 use uuid::Uuid;
 
-use crate::recovery::{Handler, Lost, Missed, Rehearsed, Standing, Step, Work, redo};
+use crate::recovery::{Handler, Lost, LostStep, Missed, Rehearsed, Standing, Work, redo};
 
 /// A join whose answers have the sequences from 1 on. The delivery after them fails it, and undoes the parts that are counted.
 #[derive(Default)]
@@ -21,7 +21,7 @@ impl Work for Failing {
     type Error = ();
     type State = BTreeSet<u64>;
 
-    async fn repeat(&self, _: &Step) -> Result<Result<(), String>, ()> {
+    async fn repeat(&self, _: &LostStep) -> Result<Result<(), String>, ()> {
         let is_same = *self.counted.lock().unwrap() == self.undone;
         *self.has_failed.lock().unwrap() = is_same;
         Ok(if is_same { Ok(()) } else { Err("undoes other parts".to_owned()) })
@@ -48,7 +48,7 @@ impl Work for Failing {
         Ok(())
     }
 
-    async fn hold(&self, _: &Step, _: &str) -> Result<(), ()> {
+    async fn hold(&self, _: &LostStep, _: &str) -> Result<(), ()> {
         Err(())
     }
 }

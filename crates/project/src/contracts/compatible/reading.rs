@@ -35,11 +35,11 @@ const STRUCTURE: [&str; 11] = [
 #[derive(Debug)]
 pub(super) struct Difference {
     pub(super) path: String,
-    pub(super) kind: Kind,
+    pub(super) kind: DifferenceKind,
 }
 
 #[derive(Debug, PartialEq)]
-pub(super) enum Kind {
+pub(super) enum DifferenceKind {
     /// The writer does not satisfy a keyword of the reader. Null stands for an absent keyword.
     Constraint { name: String, reader: Value, writer: Value },
     /// The two differ in a keyword whose effect on a body is not known here.
@@ -56,7 +56,7 @@ pub(super) enum Kind {
     AbsentCode(Value),
 }
 
-impl Kind {
+impl DifferenceKind {
     fn fails_a_body(&self) -> bool {
         !matches!(self, Self::Absent | Self::AbsentCode(_))
     }
@@ -86,13 +86,20 @@ pub(super) fn differences(path: &str, reader: &Value, writer: &Value) -> Vec<Dif
         let accepts =
             |branch: &Value| of_branch(path, branch, &schema_of(code)).iter().all(|it| !it.kind.fails_a_body());
         if !read.branches.iter().any(accepts) {
-            found.push(at(Kind::UnknownCode(code.clone())));
+            found.push(at(DifferenceKind::UnknownCode(code.clone())));
         }
     }
-    found.extend(read.codes.iter().filter(|code| !written.codes.contains(code)).cloned().map(Kind::AbsentCode).map(at));
+    found.extend(
+        read.codes.iter().filter(|code| !written.codes.contains(code)).cloned().map(DifferenceKind::AbsentCode).map(at),
+    );
     for branch in &written.branches {
-        let closed =
-            || vec![at(Kind::Constraint { name: "enum".to_owned(), reader: json!(read.codes), writer: Value::Null })];
+        let closed = || {
+            vec![at(DifferenceKind::Constraint {
+                name: "enum".to_owned(),
+                reader: json!(read.codes),
+                writer: Value::Null,
+            })]
+        };
         found.extend(of_closest(path, &read.branches, branch).unwrap_or_else(closed));
     }
     found
@@ -100,9 +107,10 @@ pub(super) fn differences(path: &str, reader: &Value, writer: &Value) -> Vec<Dif
 
 /// The differences from the reader's branch that fits best. A constant field, as in a tagged union, tells most about that.
 fn of_closest(path: &str, readers: &[Value], writer: &Value) -> Option<Vec<Difference>> {
-    let is_tag = |it: &Difference| matches!(it.kind, Kind::UnknownCode(_));
-    let is_type =
-        |it: &Difference| it.path == path && matches!(&it.kind, Kind::Constraint { name, .. } if name == "type");
+    let is_tag = |it: &Difference| matches!(it.kind, DifferenceKind::UnknownCode(_));
+    let is_type = |it: &Difference| {
+        it.path == path && matches!(&it.kind, DifferenceKind::Constraint { name, .. } if name == "type")
+    };
     let distance = |found: &Vec<Difference>| {
         let failures = found.iter().filter(|it| it.kind.fails_a_body()).count();
         (found.iter().any(is_type), found.iter().filter(|it| is_tag(it)).count(), failures, found.len())
@@ -112,8 +120,11 @@ fn of_closest(path: &str, readers: &[Value], writer: &Value) -> Option<Vec<Diffe
 
 fn of_branch(path: &str, reader: &Value, writer: &Value) -> Vec<Difference> {
     let unsatisfied = |name: &str| {
-        let kind =
-            Kind::Constraint { name: name.to_owned(), reader: reader[name].clone(), writer: writer[name].clone() };
+        let kind = DifferenceKind::Constraint {
+            name: name.to_owned(),
+            reader: reader[name].clone(),
+            writer: writer[name].clone(),
+        };
         Difference { path: path.to_owned(), kind }
     };
     let is_wider = reader["type"] == "number" && writer["type"] == "integer";
@@ -156,7 +167,7 @@ fn of_fields(path: &str, reader: &Value, writer: &Value) -> Vec<Difference> {
     let written_values = &writer["additionalProperties"];
     let mut found = Vec::new();
     for name in relied_on.iter().filter(|name| !guaranteed.contains(name)) {
-        let kind = if written.get(name).is_some() { Kind::Optional } else { Kind::Missing };
+        let kind = if written.get(name).is_some() { DifferenceKind::Optional } else { DifferenceKind::Missing };
         found.push(Difference { path: format!("{path}.{name}"), kind });
     }
     for (name, field) in read.as_object().into_iter().flatten() {
@@ -166,7 +177,7 @@ fn of_fields(path: &str, reader: &Value, writer: &Value) -> Vec<Difference> {
             Some(theirs) => found.extend(differences(&path, &never_null(field), &never_null(theirs))),
             None if guaranteed.contains(name) => found.extend(differences(&path, field, &Value::Null)),
             None if relied_on.contains(name) => {}
-            None => found.push(Difference { path, kind: Kind::Absent }),
+            None => found.push(Difference { path, kind: DifferenceKind::Absent }),
         }
     }
     for (name, field) in written.as_object().into_iter().flatten().filter(|(name, _)| read.get(name).is_none()) {
@@ -209,7 +220,7 @@ fn other_keywords(path: &str, reader: &Value, writer: &Value) -> Vec<Difference>
             }
             _ if ours == theirs => {}
             _ => {
-                let kind = Kind::Other { name: name.clone(), reader: ours.clone(), writer: theirs.clone() };
+                let kind = DifferenceKind::Other { name: name.clone(), reader: ours.clone(), writer: theirs.clone() };
                 found.push(Difference { path: path.to_owned(), kind });
             }
         }

@@ -11,7 +11,7 @@ use super::{crates, files, packages, settings, workflows};
 /// The steps, in the order in which they run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum, Serialize)]
 #[serde(rename_all = "kebab-case")]
-pub(super) enum Step {
+pub(super) enum UpgradeStep {
     /// The library in vendor/, or the version that a manifest requires
     Library,
     /// The Dockerfile, build.sh and the dependencies
@@ -24,7 +24,7 @@ pub(super) enum Step {
     Workflows,
 }
 
-impl Step {
+impl UpgradeStep {
     /// `mesh` is the flag `--mesh`.
     pub(super) fn draft(self, draft: &mut Draft<'_>, mesh: Option<&str>) -> anyhow::Result<()> {
         match self {
@@ -59,7 +59,7 @@ impl Step {
     }
 }
 
-impl fmt::Display for Step {
+impl fmt::Display for UpgradeStep {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.to_possible_value().map_or(Ok(()), |value| f.write_str(value.get_name()))
     }

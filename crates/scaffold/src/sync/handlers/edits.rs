@@ -48,11 +48,11 @@ impl Handler {
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Edit<'a> {
     pub(super) name: &'a str,
-    pub(super) kind: Kind<'a>,
+    pub(super) kind: EditKind<'a>,
 }
 
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Kind<'a> {
+pub(super) enum EditKind<'a> {
     /// It is gone, and the handlers `to` are new on its event or route.
     Renamed {
         to: Vec<&'a str>,
@@ -134,10 +134,10 @@ impl<'a> Builds<'a> {
             return None;
         }
         if old.on != new.on {
-            return Some(Edit { name, kind: Kind::OtherEvent { from: &old.on, to: &new.on } });
+            return Some(Edit { name, kind: EditKind::OtherEvent { from: &old.on, to: &new.on } });
         }
         if old.saga == new.saga && old.key != new.key {
-            return Some(Edit { name, kind: Kind::OtherKey { from: old.key.as_deref(), to: new.key.as_deref() } });
+            return Some(Edit { name, kind: EditKind::OtherKey { from: old.key.as_deref(), to: new.key.as_deref() } });
         }
         self.change_of_saga(name, old, new)
     }
@@ -146,9 +146,9 @@ impl<'a> Builds<'a> {
         let (from, to) = old.saga.as_deref().zip(new.saga.as_deref()).filter(|(from, to)| from != to)?;
         let has = |handlers: &Handlers, saga| handlers.values().any(|handler| handler.saga.as_deref() == Some(saga));
         if has(self.code, from) || has(self.locked, to) {
-            return Some(Edit { name, kind: Kind::OtherSaga { from, to } });
+            return Some(Edit { name, kind: EditKind::OtherSaga { from, to } });
         }
-        Some(Edit { name: from, kind: Kind::SagaRenamed { to } })
+        Some(Edit { name: from, kind: EditKind::SagaRenamed { to } })
     }
 
     fn rename(self, name: &'a str, old: &'a Handler) -> Option<Edit<'a>> {
@@ -164,7 +164,7 @@ impl<'a> Builds<'a> {
             None if best.is_cron() => Role::Cron,
             None => Role::Subscriber,
         };
-        let kind = Kind::Renamed { to: alike.map(|(name, _)| name.as_str()).collect(), on: &old.on, role };
+        let kind = EditKind::Renamed { to: alike.map(|(name, _)| name.as_str()).collect(), on: &old.on, role };
         self.change_of_saga(name, old, best).or(Some(Edit { name, kind }))
     }
 
@@ -180,7 +180,7 @@ impl<'a> Builds<'a> {
         let mut replacements =
             publishers.filter_map(|(name, _)| self.code.get(name)).flat_map(|it| &it.publishes).filter(is_new);
         let to = replacements.find(|event| self.code.values().any(|new| new.on == **event && new.saga == old.saga))?;
-        Some(Edit { name, kind: Kind::EventRenamed { from, to } })
+        Some(Edit { name, kind: EditKind::EventRenamed { from, to } })
     }
 
     fn takeover(self, name: &'a str, old: &'a Handler) -> Option<Edit<'a>> {
@@ -189,7 +189,7 @@ impl<'a> Builds<'a> {
         old.publishes.iter().filter(|event| !publishes(self.code, name, event)).find_map(|event| {
             let mut publishing = self.code.iter().filter(|(_, new)| new.on == old.on && new.publishes.contains(event));
             let (by, _) = publishing.find(|(other, _)| !publishes(self.locked, other, event))?;
-            Some(Edit { name, kind: Kind::TakenOver { by, event } })
+            Some(Edit { name, kind: EditKind::TakenOver { by, event } })
         })
     }
 

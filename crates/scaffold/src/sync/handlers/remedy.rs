@@ -3,16 +3,18 @@
 use project::language::Language;
 use project::{Program, Service};
 
-use super::edits::{Edit, Kind, Role};
+use super::edits::{Edit, EditKind, Role};
 
 /// Three lines: the harm, the safe way, and how to insist.
 pub(super) fn explain(Edit { name, kind }: &Edit<'_>, service: &Service) -> String {
     let exception = match kind {
-        Kind::Renamed { .. } | Kind::TakenOver { .. } => ", or both may handle the same input",
-        Kind::SagaRenamed { .. } | Kind::OtherSaga { .. } => ", or no flow is open or begins during the rollout",
-        Kind::EventRenamed { .. } => ", or no such event is scheduled or published until the rollout has ended",
-        Kind::OtherKey { .. } => ", or both keys have the same value",
-        Kind::OtherEvent { .. } => "",
+        EditKind::Renamed { .. } | EditKind::TakenOver { .. } => ", or both may handle the same input",
+        EditKind::SagaRenamed { .. } | EditKind::OtherSaga { .. } => {
+            ", or no flow is open or begins during the rollout"
+        }
+        EditKind::EventRenamed { .. } => ", or no such event is scheduled or published until the rollout has ended",
+        EditKind::OtherKey { .. } => ", or both keys have the same value",
+        EditKind::OtherEvent { .. } => "",
     };
     let harm = harm(name, kind);
     let remedy = remedy(name, kind, service);
@@ -23,62 +25,62 @@ pub(super) fn explain(Edit { name, kind }: &Edit<'_>, service: &Service) -> Stri
     )
 }
 
-fn harm(name: &str, kind: &Kind<'_>) -> String {
+fn harm(name: &str, kind: &EditKind<'_>) -> String {
     match kind {
-        Kind::Renamed { to, role: Role::Cron, .. } => format!(
+        EditKind::Renamed { to, role: Role::Cron, .. } => format!(
             "the cron schedule `{name}` seems to be renamed to `{}`. In a rollout, a run would be published under both names",
             to.join("` or `")
         ),
-        Kind::Renamed { to, on, role } => {
+        EditKind::Renamed { to, on, role } => {
             let repeated = match role {
                 Role::Operation => "A request that is repeated across the rollout would run twice",
                 _ => "In a rollout or a rollback, events would be handled twice, once under each name",
             };
             format!("`{name}` on {on} seems to be renamed to `{}`. {repeated}", to.join("` or `"))
         }
-        Kind::SagaRenamed { to } => {
+        EditKind::SagaRenamed { to } => {
             format!("the saga `{name}` seems to be renamed to `{to}`. Its open flows would lose their states")
         }
-        Kind::EventRenamed { from, to } => format!(
+        EditKind::EventRenamed { from, to } => format!(
             "the event {from} seems to be renamed to {to}. Those that are scheduled or under way would not reach `{name}`, so \
              their flows would stay open"
         ),
-        Kind::OtherEvent { from, to } => {
+        EditKind::OtherEvent { from, to } => {
             format!("`{name}` moves from {from} to {to}. In a rollout, each build would skip the other's events")
         }
-        Kind::OtherSaga { from, to } => {
+        EditKind::OtherSaga { from, to } => {
             format!(
                 "the step `{name}` moves from the saga `{from}` to `{to}`, which lacks the states of its open flows"
             )
         }
-        Kind::OtherKey { from, to } => {
+        EditKind::OtherKey { from, to } => {
             let [from, to] =
                 [from, to].map(|key| key.map_or_else(|| "the event's key".to_owned(), |key| format!("`{key}`")));
             format!(
                 "the step `{name}` selects its state by {to} instead of {from}. Its open flows would lose their states"
             )
         }
-        Kind::TakenOver { by, event } => {
+        EditKind::TakenOver { by, event } => {
             format!("`{by}` takes over {event} from `{name}`. In a rollout or a rollback, both would publish it")
         }
     }
 }
 
-fn remedy(name: &str, kind: &Kind<'_>, service: &Service) -> String {
+fn remedy(name: &str, kind: &EditKind<'_>, service: &Service) -> String {
     match kind {
-        Kind::Renamed { role, .. } => format!("Keep the stored name: {}", naming(service, *role, name)),
-        Kind::SagaRenamed { .. } => format!("Keep the stored name: {}", naming(service, Role::Saga, name)),
-        Kind::EventRenamed { from, .. } => format!(
+        EditKind::Renamed { role, .. } => format!("Keep the stored name: {}", naming(service, *role, name)),
+        EditKind::SagaRenamed { .. } => format!("Keep the stored name: {}", naming(service, Role::Saga, name)),
+        EditKind::EventRenamed { from, .. } => format!(
             "Keep the stored name, with {}, or keep `{name}` beside the new subscriber until those flows have ended",
             naming_of_event(service, from)
         ),
-        Kind::OtherEvent { .. } => {
+        EditKind::OtherEvent { .. } => {
             "Give it a new name, so that each event waits for the build that handles it".to_owned()
         }
-        Kind::OtherSaga { .. } | Kind::OtherKey { .. } => {
+        EditKind::OtherSaga { .. } | EditKind::OtherKey { .. } => {
             "Leave the step as it was until those flows have ended, and add a second saga for new flows".to_owned()
         }
-        Kind::TakenOver { .. } => {
+        EditKind::TakenOver { .. } => {
             format!("Leave that work in `{name}`, or let `{name}` publish a new event whose subscriber does it")
         }
     }

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::layout::{Layout, Row};
-use super::step::{Step, Writes};
+use super::step::{RecordedStep, Writes};
 
 /// Rows by their [id](Layout::id), with None for one that does not exist.
 pub(super) type RowsById = BTreeMap<String, Option<Row>>;
@@ -60,7 +60,7 @@ pub(super) struct StepPlan {
 }
 
 /// Plans each of these steps, which are in order.
-pub(super) fn plan(layout: &Layout, steps: &[Step]) -> Vec<StepPlan> {
+pub(super) fn plan(layout: &Layout, steps: &[RecordedStep]) -> Vec<StepPlan> {
     let mut known = RowsById::new();
     let mut plans = Vec::new();
     for (index, step) in steps.iter().enumerate() {

@@ -8,7 +8,7 @@ use sqlx::PgConnection;
 use uuid::Uuid;
 
 use super::layout::{Layout, Row, from_text};
-use super::step::{Step, Writes};
+use super::step::{RecordedStep, Writes};
 
 /// One delivery or request of the flow.
 pub(super) struct Record {
@@ -79,11 +79,12 @@ impl Record {
     }
 
     /// Takes its part in one table.
-    pub(super) fn take_step(&mut self, layout: &Layout) -> Option<Step> {
+    pub(super) fn take_step(&mut self, layout: &Layout) -> Option<RecordedStep> {
         let Entry { keys, found, writes, .. } = self.tables.remove(layout.name)?;
         let handler = self.handler.clone();
         let concurrent = Writes::default();
-        let mut step = Step { event_id: self.event_id, handler, at: self.at, keys, found, concurrent, own: writes };
+        let mut step =
+            RecordedStep { event_id: self.event_id, handler, at: self.at, keys, found, concurrent, own: writes };
         for rival in &self.rivals {
             for (row, exists) in rival.tables.get(layout.name).into_iter().flat_map(Writes::rows) {
                 if !step.selects(row) {

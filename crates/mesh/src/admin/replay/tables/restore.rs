@@ -16,7 +16,7 @@ use uuid::Uuid;
 
 use super::layout::{Layout, Row, to_text, upsert_all};
 use super::plan::{Change, StepPlan, plan};
-use super::step::Step;
+use super::step::RecordedStep;
 use super::{CapturedRows, Table};
 
 const POLL: Duration = Duration::from_millis(5);
@@ -160,7 +160,7 @@ async fn remove_rows_of_other_flows(
     db: &mut PgConnection,
     layout: &Layout,
     outcomes: &Outcomes,
-    steps: &[Step],
+    steps: &[RecordedStep],
     plans: &[StepPlan],
 ) -> anyhow::Result<()> {
     let found: Vec<String> = plans.iter().flat_map(|plan| &plan.first_found).map(|row| layout.id(row)).collect();

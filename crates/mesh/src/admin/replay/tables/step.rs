@@ -10,7 +10,7 @@ use super::layout::{Row, to_text};
 
 /// Field names are prefixed, so that none is mistaken for a personal field.
 #[derive(Serialize, Deserialize)]
-pub(super) struct Step {
+pub(super) struct RecordedStep {
     #[serde(rename = "mesh.event")]
     pub(super) event_id: Uuid,
     #[serde(rename = "mesh.handler")]
@@ -50,7 +50,7 @@ impl Writes {
     }
 }
 
-impl Step {
+impl RecordedStep {
     /// Whether the step would have found this row, had it existed.
     pub(super) fn selects(&self, row: &Row) -> bool {
         let has = |column: &String, value: &Value| row.get(column).is_some_and(|own| spelled(own) == spelled(value));

@@ -21,7 +21,7 @@ pub(crate) struct LeasedJob {
 }
 
 /// A member, and its job as it stood when the member's turn came.
-pub(crate) struct Step {
+pub(crate) struct Turn {
     member: Member,
     job: Job,
 }
@@ -29,7 +29,7 @@ pub(crate) struct Step {
 impl Jobs for KvRedriver {
     type Error = KvError;
     type Job = LeasedJob;
-    type Member = Step;
+    type Member = Turn;
 
     async fn take(&self) -> Result<Option<LeasedJob>, KvError> {
         let last_write = self.jobs.last_write().await?;
@@ -65,20 +65,20 @@ impl Jobs for KvRedriver {
         Ok(job.entry.value.is_running() && self.owns(&job.entry.value))
     }
 
-    async fn next(&self, job: &mut LeasedJob) -> Result<Option<Step>, KvError> {
+    async fn next(&self, job: &mut LeasedJob) -> Result<Option<Turn>, KvError> {
         let is_ours = job.entry.value.is_running() && self.owns(&job.entry.value);
         if !is_ours || (job.written.elapsed() >= RENEW_EVERY && !self.renew(job).await?) {
             return Ok(None);
         }
         let mut current = job.entry.value.clone();
         if let Some(member) = job.members.get(current.done) {
-            return Ok(Some(Step { member: member.clone(), job: current }));
+            return Ok(Some(Turn { member: member.clone(), job: current }));
         }
         current.end(State::Stopped, Some("what it was to be done to is forgotten".to_owned()), self.now());
         self.write(job, current).await.map(|()| None)
     }
 
-    async fn apply(&self, Step { member, job }: &Step) -> Result<End, KvError> {
+    async fn apply(&self, Turn { member, job }: &Turn) -> Result<End, KvError> {
         if job.action == Action::Discard {
             self.discard_member(member, job).await
         } else {
@@ -90,7 +90,7 @@ impl Jobs for KvRedriver {
     async fn conclude(
         &self,
         job: &mut LeasedJob,
-        step: &Step,
+        step: &Turn,
         outcome: &LetterOutcome,
         soft: &CancellationToken,
     ) -> Result<(), KvError> {

@@ -17,7 +17,7 @@ use crate::base::failpoints;
 use crate::base::patience::HandlerTimeout;
 use crate::delivery::{BatchError, Unit, Verdict};
 use crate::handler::failure::Failure;
-use crate::handler::kind::Kind;
+use crate::handler::kind::HandlerKind;
 use crate::handler::subscriber::Handled;
 use crate::handler::tx::{Interruption, Origin, Tx, Writes};
 use crate::outbox::flows;
@@ -160,7 +160,7 @@ pub(crate) async fn run(tx: &mut Tx, part: Part, units: &[Unit]) -> Result<Vec<H
         [_] => first.incoming.metadata().map_or(Origin::Batch, Origin::from),
         _ => Origin::Batch,
     };
-    if first.subscriber.kind() == Kind::Batch {
+    if first.subscriber.kind() == HandlerKind::Batch {
         tx.extend_lock_timeout().await?;
     }
     let interrupt = first.span.in_scope(|| tx.begin_handler(first.subscriber.name(), origin));

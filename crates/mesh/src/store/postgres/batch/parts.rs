@@ -6,7 +6,7 @@ use std::sync::Arc;
 use crate::delivery::Incoming;
 use crate::delivery::Unit;
 use crate::delivery::registry::{Prepared, PreparedBatch};
-use crate::handler::kind::Kind;
+use crate::handler::kind::HandlerKind;
 use crate::store::postgres::SqlInbox;
 
 /// One call of a handler.
@@ -28,7 +28,7 @@ pub(crate) fn parts(units: &[Unit], claimed: &[bool], recorder: Option<&SqlInbox
     let mut parts = Vec::new();
     let mut batches: HashMap<&'static str, Vec<usize>> = HashMap::new();
     for (index, unit) in units.iter().enumerate().filter(|&(index, _)| claimed[index]) {
-        let takes_batches = unit.subscriber.kind() == Kind::Batch;
+        let takes_batches = unit.subscriber.kind() == HandlerKind::Batch;
         if takes_batches && !recorder.is_some_and(|it| it.selects_recorded_rows(&unit.incoming)) {
             batches.entry(unit.subscriber.name()).or_default().push(index);
         } else if let Ok(prepared) = Arc::clone(&unit.subscriber).prepare(&unit.incoming, 1) {

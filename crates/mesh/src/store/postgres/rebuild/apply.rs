@@ -18,7 +18,7 @@ use crate::delivery::{
     DeadReason, ErasedSubscriber, ExecutionEnd, Incoming, Outage, ParkReason, Setback, Unit, Verdict,
 };
 use crate::handler::failure::{Failure, OrReject};
-use crate::handler::kind::Kind;
+use crate::handler::kind::HandlerKind;
 use crate::handler::tx::{Tx, Writes};
 use crate::sidecar::handler::library::Endpoint;
 use crate::sidecar::store::rebuild as sidecar;
@@ -281,7 +281,7 @@ fn rounds(events: &[Feed]) -> Vec<Vec<Unit>> {
     let mut seen = HashMap::<String, usize>::new();
     for (subscriber, incoming) in events.iter().cloned() {
         let round = match subscriber.kind() {
-            Kind::Batch => *seen.entry(incoming.key().to_owned()).and_modify(|round| *round += 1).or_default(),
+            HandlerKind::Batch => *seen.entry(incoming.key().to_owned()).and_modify(|round| *round += 1).or_default(),
             _ => 0,
         };
         rounds.resize_with(rounds.len().max(round + 1), Vec::new);

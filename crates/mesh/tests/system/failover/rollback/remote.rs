@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex};
 
 use envelope::EventType;
 use futures_util::future::BoxFuture;
-use sagamesh::remote::{Kind, Mode, Options, Post, RemoteSubscriber, ReplyEvent, Transport};
+use sagamesh::remote::{HandlerKind, Mode, Options, Post, RemoteSubscriber, ReplyEvent, Transport};
 use sagamesh::{Failure, OrReject};
 use serde_json::{Value, json};
 use sqlx::PgPool;
@@ -52,7 +52,7 @@ async fn a_lost_claim_is_posted_again_and_commits_only_with_the_events_that_it_p
         event: Box::leak(Box::new(EventType::of::<Billed>())),
         older_majors: &[],
         publishes: vec![EventType::of::<Answered>()],
-        kind: Kind::Webhook(Mode::Claim),
+        kind: HandlerKind::Webhook(Mode::Claim),
         options: Options::DEFAULT,
         is_sandboxed: false,
         transport: Box::new(program.clone()),
@@ -111,7 +111,7 @@ async fn handle_in_library(program: Program, event: Value) -> sqlx::Result<Value
 #[tokio::test]
 async fn the_lost_claims_of_a_library_are_redone_without_republishing_and_a_diverging_one_is_held() {
     let program = Program::default();
-    let kind = Kind::LibraryClaim;
+    let kind = HandlerKind::LibraryClaim;
     let played = program.clone();
     let service = on_library::<Billed, _>(kind, move |event| handle_in_library(played.clone(), event));
     let (bed, running) = Bed::with(service, |_| {}).await;
