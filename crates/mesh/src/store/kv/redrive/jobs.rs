@@ -74,7 +74,11 @@ impl Jobs for KvRedriver {
         if let Some(member) = job.members.get(current.done) {
             return Ok(Some(Turn { member: member.clone(), job: current }));
         }
-        current.end(State::Stopped, Some("what it was to be done to is forgotten".to_owned()), self.now());
+        current.end(
+            State::Stopped,
+            Some("its list of dead letters is gone; preview them again".to_owned()),
+            self.now(),
+        );
         self.write(job, current).await.map(|()| None)
     }
 
