@@ -149,7 +149,7 @@ fn config_of(info: &StreamInfo) -> anyhow::Result<Config> {
 }
 
 impl Survey {
-    /// The consumers are read between two readings of the stream. They know every event of the first, and the second shows what may
+    /// The consumers are read between two readings of the stream. Their needs cover every event of the first, and the second shows what may
     /// have expired before they were read.
     async fn read(broker: &Broker) -> anyhow::Result<Self> {
         let read_stream = async || {
@@ -194,9 +194,6 @@ impl Need {
     /// `end` follows the last sequence that the stream had before the consumer was read.
     async fn read(broker: &Broker, consumer: &ConsumerInfo, end: u64) -> anyhow::Result<Self> {
         let service = consumer.name.clone();
-        if consumer.backlog() == 0 {
-            return Ok(Self { service, first_sequence: end, waiting_since: None });
-        }
         let mut filters = consumer.filters();
         if filters.is_empty() {
             filters.push("evt.>");
@@ -212,10 +209,13 @@ impl Need {
             let sequence = reply["message"]["seq"].as_u64().with_context(unreadable)?;
             waiting.push((sequence, Timestamp::from_rfc3339(reply["message"]["time"].as_str().unwrap_or_default())?));
         }
-        // The server also reports no message when it fails to load one.
-        let (first_sequence, stored_at) =
-            waiting.into_iter().min().ok_or_else(|| Failure::unreachable(unreadable()))?;
-        Ok(Self { service, first_sequence, waiting_since: Some(stored_at) })
+        // Neither answer is enough alone. The server counts an event in the backlog a moment after it has stored it, and it also
+        // reports no message when it fails to load one.
+        match waiting.into_iter().min() {
+            Some((first_sequence, stored_at)) => Ok(Self { service, first_sequence, waiting_since: Some(stored_at) }),
+            None if consumer.backlog() == 0 => Ok(Self { service, first_sequence: end, waiting_since: None }),
+            None => Err(Failure::unreachable(unreadable())),
+        }
     }
 }
 
