@@ -72,7 +72,7 @@ enum Benchmark {
     Aged(Aged),
     /// `flows stuck` and `flows show` after 400 days, against a tenth of that history
     AgedFlows(aged_flows::Size),
-    /// Write the picture and the tables of README.md and docs/performance.md from docs/performance/results.json
+    /// Write the picture and the tables of README.md and docs/internals/benchmarks.md from docs/internals/results.json
     Page,
 }
 

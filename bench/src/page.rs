@@ -1,4 +1,4 @@
-//! Generates the picture and the tables of `README.md` and `docs/performance.md` from the results file.
+//! Generates the picture and the tables of `README.md` and `docs/internals/benchmarks.md` from the results file.
 
 mod picture;
 mod tables;
@@ -22,7 +22,7 @@ pub(crate) fn write() -> anyhow::Result<()> {
 /// The path of each file, and the text that it should have.
 fn pages() -> anyhow::Result<[(PathBuf, String); 3]> {
     let checkout = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-    let Results { benchmarks } = Results::read(&checkout.join("docs/performance/results.json"))?;
+    let Results { benchmarks } = Results::read(&checkout.join("docs/internals/results.json"))?;
     let sagas = benchmarks.get("Sagas").context("the results have no sagas")?;
     let latency = benchmarks.get("Latency").context("the results have no latency")?;
     let page = |file: &str, parts: &[(&str, String)]| {
@@ -36,7 +36,7 @@ fn pages() -> anyhow::Result<[(PathBuf, String); 3]> {
     let figures = [("sagas", tables::curves(sagas)), ("latency", tables::all_figures(latency))];
     Ok([
         page("README.md", &[("sagas", tables::headlines(sagas))])?,
-        page("docs/performance.md", &figures)?,
+        page("docs/internals/benchmarks.md", &figures)?,
         (checkout.join("docs/images/sagas.svg"), picture::draw(sagas)),
     ])
 }

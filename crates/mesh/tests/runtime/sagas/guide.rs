@@ -1,4 +1,4 @@
-//! The code of `docs/guides/events.md`, `docs/guides/sagas.md` and `docs/guides/joins.md`.
+//! The code of `events.md`, `changes.md`, `sagas.md` and `joins.md` in `docs/guides`.
 
 use axum::Router;
 use axum::body::Bytes;
