@@ -49,7 +49,7 @@ enum Task {
     Oldest,
     /// Measure the times that the manual promises, one at a time, and fail if one is missed; needs an idle machine
     Promises,
-    /// Check dependencies, module layers, sizes, words, SQL, documents and the time limits of tests
+    /// Check dependencies, module layers, SQL, documents and the time limits of tests
     Tidy,
     /// Write the next migration of the schema `mesh` from what has changed in migrations/routines
     ///
@@ -99,9 +99,6 @@ enum Task {
     ///
     /// It builds for Linux on x86-64 and on ARM, and for macOS on Apple silicon, with the toolchain of `cross`. It needs Linux, mdBook,
     /// micromamba, npm, pip, and gcc for both processors.
-    ///
-    /// Packages get their registry names only in these files. If a package compiles in a file from outside its folder, list that file in
-    /// xtask/src/release/crates.rs.
     Release(release::Release),
     /// Install from those files with the checkout hidden, and run a new project's demo and tests
     ///

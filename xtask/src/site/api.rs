@@ -74,6 +74,7 @@ fn rust(out: &Path) -> anyhow::Result<()> {
     // An earlier `cargo doc` may have left the pages of other crates there.
     tree::run(&mut tree::cargo(&["clean", "--doc"]))?;
     let mut cargo = tree::cargo(&["doc", "--workspace", "--lib", "--no-deps"]);
+    cargo.env("RUSTDOCFLAGS", "--deny warnings");
     tree::run(cargo.args(["--features", "sagamesh/cron,sagamesh/openapi,sagamesh/testing"]))?;
     tree::run(Command::new("cp").arg("-R").arg(tree::target().join("doc")).arg(out))
 }
