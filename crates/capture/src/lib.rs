@@ -2,7 +2,7 @@
 //!
 //! This crate is a part of the runtime and `meshctl`, and has no stable interface of its own.
 //!
-//! A [`Capture`] is read from a [`file`]. [`run`] takes each of its flows through a [`Sandbox`], one transaction at a
+//! A [`Capture`] is read from a [`file`](mod@file). [`run`] takes each of its flows through a [`Sandbox`], one transaction at a
 //! time, and [`compare`] reports where the result first differs. `meshctl replay` provides a sandbox of real processes;
 //! `sagamesh::testing` provides one of a single service without a broker. [`protocol`] has the requests that both send to a
 //! service.

@@ -54,7 +54,7 @@ pub struct Docs {
 /// The arguments of `contracts schemas`.
 #[derive(Debug, Clone, Args)]
 pub struct Schemas {
-    /// Print the newest schema of this event, <domain>.<event> or <domain>.<event>.v<major>
+    /// Print the newest schema of this event, DOMAIN.EVENT or DOMAIN.EVENT.vMAJOR
     #[arg(value_name = "EVENT")]
     event: Option<String>,
     /// Add new files to schemas/lock.json; existing entries do not change

@@ -25,7 +25,7 @@ pub(crate) use text::word;
 #[derive(Debug, Clone, Args)]
 #[command(after_help = "`meshctl check --help` explains the findings.")]
 pub struct Draw {
-    /// A folder with one <service>.json for each service, from any repository; may be repeated [default: the project's
+    /// A folder with one SERVICE.json for each service, from any repository; may be repeated [default: the project's
     /// catalogue, plus the pulled ones and those of the other owners in its running mesh]
     #[arg(long, value_name = "DIR")]
     catalogue: Vec<PathBuf>,

@@ -1,6 +1,6 @@
 //! `sync`: generates the project files that are derived from the services' code.
 //!
-//! Each service describes itself, and a [`Plan`] is computed from the descriptions and the existing files. Nothing is written
+//! Each service describes itself, and a `Plan` is computed from the descriptions and the existing files. Nothing is written
 //! before the plan is complete, so an error leaves the project unchanged.
 
 mod catalogue;
@@ -50,7 +50,7 @@ pub struct SyncFiles {
     /// Use the services' existing binaries instead of building them
     #[arg(long)]
     no_build: bool,
-    /// Release the schemas and samples of <domain>.<event> anew, from its code or its edited files; only for an event that
+    /// Release the schemas and samples of DOMAIN.EVENT anew, from its code or its edited files; only for an event that
     /// was never deployed
     #[arg(long, value_name = "EVENT")]
     redraft: Vec<String>,

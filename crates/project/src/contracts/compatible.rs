@@ -1,6 +1,6 @@
 //! The rules of compatibility, for `sync`, `meshctl check` and the gate. Does no I/O.
 //!
-//! Each rule asks [`reading`] whether one schema accepts every body that another allows. Two revisions must do so in both
+//! Each rule asks `reading` whether one schema accepts every body that another allows. Two revisions must do so in both
 //! directions, and a consumer's need must accept what its publisher writes.
 
 mod reading;
