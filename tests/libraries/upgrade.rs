@@ -97,8 +97,10 @@ fn essentials(root: &Path) -> BTreeMap<String, String> {
             let code = code.replace("mesh=", "service=").replace("mesh.main", "service.main");
             // The range of the allocator's versions includes the one that a project has.
             let code = code.replace(">=0.1<4", "0.1");
-            // An upgrade neither removes a setting that has the default value, nor tunes the build.
-            ["batch=256", "batch:256", "lto=\"thin\""].iter().fold(code, |code, setting| code.replace(setting, ""))
+            // An upgrade neither removes a setting that has the default value, nor tunes the build or its lints.
+            ["batch=256", "batch:256", "lto=\"thin\"", "[lints.cargo]unused_dependencies=\"allow\""]
+                .iter()
+                .fold(code, |code, setting| code.replace(setting, ""))
         } else if ends_with(&[".py", ".ts", ".rs", ".sql", ".jsonl", ".md", ".lock"]) {
             String::new()
         } else {

@@ -277,6 +277,8 @@ async fn the_observer_shows_it_in_a_browser(dev: &Dev) {
 
 fn a_second_repository_subscribes(parent: &Path, travel: &Generated, dev: &Dev) {
     let billing = Generated::init(parent, "billing", "--service invoices");
+    // Cargo does not warn of the dependencies that an empty service has yet to use.
+    billing.run(0, "cargo build");
     // The name of this event is also that of a type which every subscriber imports.
     billing.run(0, "meshctl new subscriber NoteMail --service Invoices --on mail.received --key id --no-sync");
     billing.run(0, "meshctl new subscriber open-invoice --service invoices --on trips.trip_requested --from ../travel");
