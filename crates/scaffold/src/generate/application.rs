@@ -33,8 +33,8 @@ const MANIFESTS: [(LanguageFlag, &[&str]); 3] = [
 /// The key of a service on a library. The file is not in `generated/`, which an application's own tools may empty or ignore.
 const SUBSCRIBERS: &str = "subscribers = \"mesh-subscribers.toml\"\n";
 
-const SET_COMMAND: &str =
-    "Set `command` in mesh.toml to your own server, listening on $MESH_LISTEN. `init` does not know how you start it.";
+const SET_COMMAND: &str = "Set `command` in mesh.toml to your own server. `init` does not know how you start it.\n\
+    It has to listen on MESH_LISTEN, which is HOST:PORT, and to use the database of MESH_DATABASE_URL.";
 const SERVES_ALONE: &str = "`command` in mesh.toml serves only the service. If you have a web server, mount the service into it, and name it there.";
 const SET_MIGRATE: &str = "If you have tables, set `migrate` in mesh.toml to the command that migrates them. `init` does not know it.\n\
     It has to use the database of MESH_MIGRATION_DATABASE_URL, or else of MESH_DATABASE_URL.";

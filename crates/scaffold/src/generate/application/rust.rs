@@ -25,7 +25,7 @@ const START: &str = "In `main`, before logging is set up, and with your own pool
     let mesh = service.start(sagamesh::config::Config::from_env()?, &pool).await?;\n\
     let events = mesh.publisher(\"api\");";
 const SERVE: &str = "Take the database from MESH_DATABASE_URL, and listen on MESH_LISTEN. With axum, merge `mesh.routes()` into your \
-    router.\nWith another framework, answer /livez, /readyz and /metrics with `mesh.probe(path)`. End with `mesh.shutdown().await`.";
+    router.\nWith another framework, answer /livez, /readyz and /metrics with `mesh.probe(path)`. End with `mesh.shutdown().await?`.";
 
 /// The output of `cargo metadata`, which also knows what a package inherits from its workspace.
 #[derive(Deserialize)]
