@@ -40,7 +40,7 @@ const FUTILE_SENDS_MAX: u32 = 4;
 #[derive(Debug, Default)]
 pub(crate) struct Unsent {
     accepts_writes: bool,
-    /// How often so few writes were sent that no round trip was saved.
+    /// How often in a row so few writes were sent that no round trip was saved.
     futile_sends: u32,
     query: String,
     /// The values of the settings that the query names.
@@ -122,8 +122,9 @@ impl Unsent {
         if self.rows.is_empty() {
             return Ok(());
         }
-        if !self.values.is_empty() && self.rows.len() <= ROUND_TRIPS {
-            self.futile_sends += 1;
+        if !self.values.is_empty() {
+            let is_futile = self.rows.len() <= ROUND_TRIPS;
+            self.futile_sends = if is_futile { self.futile_sends + 1 } else { 0 };
         }
         let query = std::mem::take(&mut self.query);
         let values = std::mem::take(&mut self.values);
