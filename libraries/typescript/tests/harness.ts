@@ -35,7 +35,7 @@ export function recorded() {
       }
     },
     async query(_, text, [value = "null"]) {
-      const [name, argument] = [/service\.(\w+)/.exec(text)?.[1] ?? "other", JSON.parse(value) as never];
+      const [name, argument] = [/mesh\.(\w+)/.exec(text)?.[1] ?? "other", JSON.parse(value) as never];
       if (name !== "other") log.push({ [name]: argument });
       return [{ result: JSON.stringify(answers[name]?.(name === "other" ? (text as never) : argument) ?? null) }];
     },
