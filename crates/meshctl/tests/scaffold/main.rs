@@ -72,6 +72,7 @@ impl Generated {
     fn share_dependencies(&self) {
         let ours: toml::Table = fs::read_to_string(checkout("Cargo.toml")).unwrap().parse().unwrap();
         let mut manifest = "[package]\nname = \"same-features\"\nedition.workspace = true\n".to_owned();
+        manifest.push_str("[lints.cargo]\nunused_dependencies = \"allow\"\n");
         manifest.push_str("[lib]\npath = \"lib.rs\"\ntest = false\ndoctest = false\n[dependencies]\n");
         for (name, dependency) in ours["workspace"]["dependencies"].as_table().unwrap() {
             if dependency.get("path").is_none() {
