@@ -28,13 +28,16 @@ pub fn is_alive(pid: u32) -> bool {
 pub(super) fn has_members(group: Pid) -> bool {
     // On Linux, a process of the kernel or from outside a container has the group 0, for which `getpgid` of rustix panics.
     let is_member = |pid: u32| match std::fs::read_to_string(format!("/proc/{pid}/stat")) {
-        Ok(stat) => {
-            let after_name = stat.rsplit(')').next().unwrap_or_default();
-            after_name.split_whitespace().nth(2).and_then(|it| it.parse().ok()).and_then(Pid::from_raw) == Some(group)
-        }
+        Ok(stat) => shows_group(&stat, group),
         Err(_) => Pid::from_raw(pid.cast_signed()).is_some_and(|pid| rustix::process::getpgid(Some(pid)) == Ok(group)),
     };
     snapshot(ProcessesToUpdate::All).processes().keys().any(|pid| is_member(pid.as_u32()) && is_alive(pid.as_u32()))
+}
+
+/// Whether the text of a process's `stat` has this group. A process that is just being reaped has -1, which is no `Pid`.
+fn shows_group(stat: &str, group: Pid) -> bool {
+    let after_name = stat.rsplit(')').next().unwrap_or_default();
+    after_name.split_whitespace().nth(2).and_then(|it| it.parse().ok()) == Some(group.as_raw_pid())
 }
 
 /// Kills a server together with the processes that it has made, and returns when all of them are gone.
@@ -98,6 +101,14 @@ mod tests {
     use std::process::{Command, Stdio};
 
     use super::*;
+
+    #[test]
+    fn a_process_of_the_kernel_or_one_that_is_being_reaped_is_in_no_group() {
+        let group = Pid::from_raw(70).unwrap();
+        assert!(shows_group("71 (a) 1 2) S 1 70 70 0", group));
+        assert!(!shows_group("2 (kthreadd) S 0 0 0 0", group));
+        assert!(!shows_group("71 (node) X 0 -1 -1 0", group));
+    }
 
     #[test]
     fn a_family_has_the_grandchildren_and_a_reaped_process_is_not_alive() {
