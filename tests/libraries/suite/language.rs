@@ -54,11 +54,11 @@ pub(crate) async fn bundle_probe(project: &Project, folder: &Path, adapter: &str
     }
     let others = ["pg", "prisma", "drizzle", "typeorm"].into_iter().filter(|other| *other != adapter);
     let others = Vec::from_iter(others.map(|other| format!("--external:./{other}.ts"))).join(" ");
-    // The packages in CommonJS need `require`.
+    // The packages in CommonJS need `require`, and one of TypeORM 0.3 needs `__dirname`.
     let banner = "const require = (await import('node:module')).createRequire(import.meta.url);";
     let line = format!(
         "esbuild tests/probe/main.ts --outfile=tests/probe/main.js --bundle --platform=node --format=esm --keep-names \
-         '--external:@prisma/*' {others} --banner:js={banner:?}"
+         --define:__dirname=import.meta.dirname '--external:@prisma/*' {others} --banner:js={banner:?}"
     );
     succeeds(project, folder, &line).await;
 }
