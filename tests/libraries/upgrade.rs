@@ -72,6 +72,15 @@ fn without_lowest_version(line: &str) -> String {
     Vec::from_iter(line.split('"').map(compatible)).join("\"")
 }
 
+/// The code of a released project's service, and the same in a new one, both without spaces and commas.
+const RENAMED: [(&str, &str); 5] = [
+    ("import{isMainservice}", "import*assagamesh"),
+    ("constmesh=service(", "constservice=sagamesh.service("),
+    ("if(isMain(", "if(sagamesh.isMain("),
+    ("mesh=Service(", "service=Service("),
+    ("mesh.main()", "service.main()"),
+];
+
 /// The texts that an upgraded project must share with a new one. The example's own files count only by their names.
 fn essentials(root: &Path) -> BTreeMap<String, String> {
     let essential = |(path, bytes): (PathBuf, Vec<u8>)| {
@@ -93,8 +102,7 @@ fn essentials(root: &Path) -> BTreeMap<String, String> {
             let code = text.lines().filter_map(|line| line.split("# ").next()?.split("// ").next());
             let code = code.map(without_lowest_version).collect::<String>().replace([' ', ','], "");
             // An upgrade leaves the service's name in the code, and the way in which it is imported.
-            let code = code.replace("import{isMainservice}", "import*assagamesh").replace("sagamesh.", "");
-            let code = code.replace("mesh=", "service=").replace("mesh.main", "service.main");
+            let code = RENAMED.iter().fold(code, |code, (old, new)| code.replace(old, new));
             // The range of the allocator's versions includes the one that a project has.
             let code = code.replace(">=0.1<4", "0.1");
             // An upgrade neither removes a setting that has the default value, nor tunes the build or its lints.
