@@ -66,15 +66,14 @@ impl Incoming {
         ids::derive_named(self.id, "conflict", &self.content().0.to_string())
     }
 
-    /// The same message under its [unscoped id](Self::unscoped_id) or its [conflict id](Self::conflict_id), if that is `recorded`.
+    /// The same message under its [unscoped id](Self::unscoped_id) or its [conflict id](Self::conflict_id), if that is `id`.
     /// A delivery that began under that id ends under it, so that its stored call, its idempotency key and the ids of its events
     /// stay the same.
-    pub(crate) fn recorded_as(&self, recorded: Uuid) -> Option<Self> {
-        let is_other_id = self.unscoped_id == Some(recorded) || (recorded != self.id && recorded == self.conflict_id());
+    pub(crate) fn recorded_as(&self, id: Uuid) -> Option<Self> {
+        let is_other_id = self.unscoped_id == Some(id) || (id != self.id && id == self.conflict_id());
         if !is_other_id {
             return None;
         }
-        let id = recorded;
         let metadata = self.metadata.clone().map(|it| Metadata { occurrence_id: (id != it.id).then_some(id), ..it });
         Some(Self {
             raw: self.raw.clone(),

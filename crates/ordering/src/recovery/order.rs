@@ -358,10 +358,10 @@ impl<'a, W: Work> Order<'a, W> {
     ) -> Result<bool, W::Error> {
         let open = self.open.get(key).and_then(|open| open.iter().find(|(_, step)| Some(*step) != passing));
         // The deliveries of one event run in their turns, but do not wait for each other.
-        let barrier =
-            open.map(
-                |(at, _)| if reach > Reach::Likely && at.index > 0 { Place { index: usize::MAX, ..*at } } else { *at },
-            );
+        let barrier = open.map(|&(at, _)| {
+            let passes_siblings = reach > Reach::Likely && at.index > 0;
+            if passes_siblings { Place { index: usize::MAX, ..at } } else { at }
+        });
         let before = barrier.map_or(before, |barrier| before.min(barrier));
         let Some(lane) = self.quiet.get_mut(key) else { return Ok(false) };
         let mut position = 0;
