@@ -57,8 +57,8 @@ async fn start_load(shell: &Shell) -> anyhow::Result<Running> {
     let flags = MESHCTL.trim_start_matches("meshctl ");
     let load = shell.start(&format!(
         r#"export PAYMENTS_API_TOKEN=$(cat keys/values/payments-env/*) INVENTORY_API_TOKEN=$(cat keys/values/inventory-env/*)
-        exec shop {flags} --nats-creds keys/operator.nk load --json --rate 2 --duration 3600 --timeout 180 {urls} \
-          --mix confirmed=8,declined=1,out_of_stock=1"#
+        exec "$STATE/shop" {flags} --nats-creds keys/operator.nk load --json --rate 2 --duration 3600 --timeout 180 \
+          {urls} --mix confirmed=8,declined=1,out_of_stock=1"#
     ))?;
     shell
         .until(&query("orders", "select count(*) > 0 from orders where status = 'confirmed'"), |has| has.trim() == "t")

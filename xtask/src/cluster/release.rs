@@ -51,7 +51,8 @@ pub(super) fn write(runtime: &Runtime, built: Option<&Path>, state: &Path, with_
         }
     }
     if with_shop {
-        fs::copy(program("shop")?, meshctl.with_file_name("shop"))?;
+        // No release has the program that places orders.
+        fs::copy(program("shop")?, state.join("shop"))?;
         images::of_program(state, &program("loyalty")?, format!("{REGISTRY}/loyalty/loyalty:{TEAM_TAG}"))?;
     }
     Ok(meshctl)
