@@ -24,6 +24,9 @@ pub(crate) struct Release {
     /// platforms
     #[arg(long)]
     debug: bool,
+    /// Leave out the checks of `cargo xtask pre-release`, to go on after a run that passed them on this commit and then failed
+    #[arg(long)]
+    no_checks: bool,
 }
 
 impl Release {
@@ -32,7 +35,9 @@ impl Release {
         if !self.debug {
             image::require_compilers()?;
         }
-        pre_release::run_all()?;
+        if !self.no_checks {
+            pre_release::run_all()?;
+        }
         let out = emptied(folder())?;
         let scratch = sagamesh_testkit::scratch::dir("release")?;
         let staging = scratch.path();
