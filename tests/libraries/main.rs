@@ -4,7 +4,6 @@
 
 mod adapters;
 mod described;
-mod explore;
 mod joins;
 mod new;
 #[expect(dead_code, reason = "the system tests use the rest")]

@@ -8,6 +8,7 @@ mod adapters;
 mod alone;
 mod compatibility;
 mod edits;
+mod explore;
 mod failovers;
 mod incidents;
 mod languages;
