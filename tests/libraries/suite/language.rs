@@ -80,6 +80,13 @@ pub(crate) async fn python_project() -> Project {
     project
 }
 
+/// Makes a copy of an example run on the library's own dependencies, so that its build has nothing to install.
+pub(crate) async fn skip_python_install(project: &Project) {
+    project.write("build.sh", "");
+    project.write(".venv/bin/python", "#!/bin/sh\nexec python3 \"$@\"\n");
+    succeeds(project, &project.root, "chmod +x .venv/bin/python").await;
+}
+
 pub(crate) fn add_to_python_path(project: &mut Project, folder: PathBuf) {
     let (_, path) = project.variables.iter_mut().find(|(name, _)| *name == "PYTHONPATH").unwrap();
     *path = std::env::join_paths(std::env::split_paths(path).chain([folder])).unwrap();

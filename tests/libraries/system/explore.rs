@@ -5,7 +5,7 @@ use sagamesh_testkit::{ChildProcess, wait};
 use serde_json::{Value, json};
 
 use crate::suite::explored::{copy_of, set};
-use crate::suite::language::succeeds;
+use crate::suite::language::skip_python_install;
 
 /// Enough steps for the standstills and the first orders of the flow.
 const SHORT: &str = "explore flow.jsonl --budget 150";
@@ -242,9 +242,7 @@ async fn a_skipped_check_is_listed_with_its_reason_and_fails_unless_it_is_waived
 #[tokio::test]
 async fn the_tickets_pass_with_a_webhook_an_approval_a_started_flow_and_a_refund_after_the_end() {
     let project = copy_of("examples/tickets").await;
-    project.write("build.sh", "");
-    project.write(".venv/bin/python", "#!/bin/sh\nexec python3 \"$@\"\n");
-    succeeds(&project, &project.root, "chmod +x .venv/bin/python").await;
+    skip_python_install(&project).await;
     let report = project.json(0, "explore flows/refund.jsonl flows/waiting_list.jsonl --budget 300").await;
     assert_eq!((&report["thorough"], checks(&report, "skipped")), (&json!(true), vec![]), "{report:#}");
     assert_eq!(report["events_not_reached"], json!([]), "{report:#}");

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use sqlx::PgPool;
 
 use crate::MESHCTL;
-use crate::suite::language::{python_project, succeeds};
+use crate::suite::language::{python_project, skip_python_install, succeeds};
 
 const TRIPS: &str = r#"
 import os, sys
@@ -205,9 +205,7 @@ async fn the_bridge_publishes_each_plain_message_once_and_in_order_across_a_kill
     let mut project = python_project().await;
     project.copy_from("examples/bridge").await;
     assert!(project.read("bridge.py").lines().count() <= 70);
-    project.write("build.sh", "");
-    project.write(".venv/bin/python", "#!/bin/sh\nexec python3 \"$@\"\n");
-    succeeds(&project, &project.root, "chmod +x .venv/bin/python").await;
+    skip_python_install(&project).await;
     project.expect(0, "check --only generated").await;
     let (_mesh, postgres) = project.start_servers("parcels").await;
     project.expect(0, "streams apply").await;

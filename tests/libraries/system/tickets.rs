@@ -7,7 +7,7 @@ use rustix::process::Signal;
 use sagamesh_testkit::wait;
 use serde_json::{Value, json};
 
-use crate::suite::language::{python_project, succeeds};
+use crate::suite::language::{python_project, skip_python_install, succeeds};
 
 const EXAMPLE: &str = "examples/tickets";
 const AWAITS_APPROVAL: &str = "rests at ApprovalRequested";
@@ -18,13 +18,10 @@ struct Tickets {
 }
 
 impl Tickets {
-    /// Starts a copy of the example, on the library's own dependencies, so that its build has nothing to install.
     async fn start() -> Self {
         let project = python_project().await;
         project.copy_from(EXAMPLE).await;
-        project.write("build.sh", "");
-        project.write(".venv/bin/python", "#!/bin/sh\nexec python3 \"$@\"\n");
-        succeeds(&project, &project.root, "chmod +x .venv/bin/python").await;
+        skip_python_install(&project).await;
         Self { dev: Dev::start(&project, "dev --without observer").await }
     }
 
