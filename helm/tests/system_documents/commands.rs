@@ -8,7 +8,6 @@ use std::process::Command;
 
 use charts::{INSTALL_PAGES, commands, read, root};
 use sagamesh_testkit::install::{self, HelmMajor};
-use serde_json::json;
 
 /// An address where no server listens.
 const NO_SERVER: &str = "http://127.0.0.1:1";
@@ -16,7 +15,6 @@ const NO_SERVER: &str = "http://127.0.0.1:1";
 fn pages() -> Vec<String> {
     let pages = [
         "docs/another-site.md",
-        "docs/old-releases.md",
         "docs/operate.md",
         "docs/runbooks/README.md",
         "docs/security.md",
@@ -46,9 +44,6 @@ fn prepare(directory: &Path, helm: &Path) {
         .unwrap();
     fs::create_dir(directory.join("sites")).unwrap();
     fs::write(directory.join("sites/site-two.nk"), "SU\n").unwrap();
-    let key = "UAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA";
-    let keys = json!({ "authorization": { "publicKeys": { "operator": [key] } } });
-    fs::write(directory.join("keys.json"), keys.to_string()).unwrap();
 }
 
 /// Whether a command fetches third-party charts or pushes ours to a registry. Offline it fails, so only its options can be

@@ -35,8 +35,7 @@ pub(super) async fn check(broker: &Broker) -> Option<Check> {
         return (!running.is_empty()).then(|| Check::ok(NAME, "services may reply to inboxes only"));
     }
     let names = Vec::from_iter(unconfined).join(", ");
-    let remedy =
-        "give the NATS users what `meshctl nats permissions` prints, without allow_responses (docs/old-releases.md)";
+    let remedy = "give the NATS users what `meshctl nats permissions` prints, without allow_responses";
     let detail = format!("{names} may reply to any subject, and so publish as another service");
     Some(Check::warning(Finding::RepliesUnconfined, NAME, detail, remedy))
 }
