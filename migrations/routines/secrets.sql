@@ -1,4 +1,4 @@
--- Keeps secrets out of the rows that the schema `mesh` copies. The names are those of `replay::secrets`, and
+-- Keeps secrets out of the rows that the schema `mesh` copies. The names are those of `capture::secrets`, and
 -- `libraries/secret-cases.json` tests both.
 
 create or replace function mesh.letters(name text) returns text language sql immutable
@@ -7,11 +7,19 @@ return regexp_replace(lower(name collate "C"), '[^a-z]', '', 'g');
 create or replace function mesh.names_password(name text) returns boolean language sql immutable
 return mesh.letters(name) ~ '(password|passwd|passphrase|pwd)(hash|digest)?$';
 
--- A name such as `password_changed_at` only describes a secret, but Vault calls a credential `secret_id`.
+-- The words of a name in any case style, in lower case and separated by spaces.
+create or replace function mesh.words(name text) returns text language sql immutable
+return lower(regexp_replace(name collate "C", '(?<=[a-z])(?=[A-Z])|(?=[A-Z][a-z]{2})|[^a-zA-Z]+', ' ', 'g'));
+
+-- Short terms count only as words, which leaves out `shipping`. A name such as `password_changed_at` only describes a secret.
 create or replace function mesh.names_secret(name text) returns boolean language sql immutable
-return mesh.letters(name) ~ 'passw|passphrase|secret|csrf|credential|authorization|(pwd|token|apikey|privatekey|cardnumber|cvv|cvc|otp)(hash|digest)?$'
-       and (not (name ~* '[_-](at|id|method|state|status|type)$' or name ~ '(At|Id|Method|State|Status|Type)$')
-            or mesh.letters(name) like '%secretid');
+return (mesh.letters(name) ~ 'passw|passphrase|passcode|passport|pwd|secret|credential|authori[sz]ation|csrf|xsrf|cvv|cvc|mnemonic'
+                             '|(api|access|private|session|signing|encryption)key|seedphrase|securityanswer|socialsecurity'
+                             '|(access|auth|backup|mfa|pin|recovery|reset|security|sort|verification)code'
+                             '|(account|card|routing)number|(credit|debit)card|bankaccount'
+        or mesh.words(name) ~ '(token|otp)(hash|digest)?\y|\y(auth|cards?|cookies?|ibans?|jwt|pan|pass|pins?|pw|ssn)\y')
+       and mesh.words(name) !~ '\y(amount|at|balance|brand|count|id|method|on|state|status|type) *$'
+       or mesh.letters(name) ~ '(national|secret|tax)id$';
 
 -- A text that fits the secret's column, and keeps a unique one unique. A short secret could be found from its hash.
 create or replace function mesh.stand_in(secret text) returns text language sql stable

@@ -1,6 +1,7 @@
 //! Finds secrets by the names of their fields, and keeps them out of records and captures.
 //!
-//! Each library has the same rules. `libraries/secret-cases.json` tests all three.
+//! A field is secret if its name, or the name of an object that contains it, has a word for a payment, bank, identity or login
+//! secret. Each library and the SQL routines have the same words. `libraries/secret-cases.json` tests all four.
 
 use std::collections::BTreeSet;
 
@@ -15,11 +16,59 @@ pub const REDACTED: &str = "redacted";
 /// The text that a replay sends in place of a password. It passes the usual rules for a new one.
 const STAND_IN_PASSWORD: &str = "Redacted-password-1!";
 
-const PASSWORD_ENDINGS: [&str; 4] = ["password", "passwd", "passphrase", "pwd"];
-const SECRET_ENDINGS: [&str; 7] = ["token", "apikey", "privatekey", "cardnumber", "cvv", "cvc", "otp"];
-const SECRET_PARTS: [&str; 6] = ["passw", "passphrase", "secret", "csrf", "credential", "authorization"];
+const PASSWORD_ENDINGS: &[&str] = &["password", "passwd", "passphrase", "pwd"];
+/// These count anywhere among the letters of a name.
+const SECRET_PARTS: &[&str] = &[
+    "passw",
+    "passphrase",
+    "passcode",
+    "passport",
+    "pwd",
+    "secret",
+    "credential",
+    "authorization",
+    "authorisation",
+    "csrf",
+    "xsrf",
+    "cvv",
+    "cvc",
+    "mnemonic",
+    "seedphrase",
+    "apikey",
+    "accesskey",
+    "privatekey",
+    "sessionkey",
+    "signingkey",
+    "encryptionkey",
+    "accesscode",
+    "authcode",
+    "backupcode",
+    "mfacode",
+    "pincode",
+    "recoverycode",
+    "resetcode",
+    "securitycode",
+    "sortcode",
+    "verificationcode",
+    "securityanswer",
+    "cardnumber",
+    "creditcard",
+    "debitcard",
+    "accountnumber",
+    "routingnumber",
+    "bankaccount",
+    "socialsecurity",
+];
+/// These count at the end of a word, which leaves out `max_tokens` and `footprint`.
+const SECRET_ENDINGS: &[&str] = &["token", "otp"];
+/// These count only as whole words, which leaves out `shipping` and `discard`.
+const SECRET_WORDS: &[&str] =
+    &["auth", "card", "cards", "cookie", "cookies", "iban", "ibans", "jwt", "pan", "pass", "pin", "pins", "pw", "ssn"];
 /// The last words of fields that only describe a secret, such as `password_changed_at`.
-const DESCRIBING_WORDS: [&str; 6] = ["at", "id", "method", "state", "status", "type"];
+const DESCRIBING_WORDS: &[&str] =
+    &["amount", "at", "balance", "brand", "count", "id", "method", "on", "state", "status", "type"];
+/// The ids that are secrets themselves.
+const SECRET_IDS: &[&str] = &["nationalid", "secretid", "taxid"];
 
 /// The declarations that add to the names which are secret by themselves, or take from them.
 #[derive(Debug, Clone, Default)]
@@ -153,23 +202,30 @@ fn any_string(value: &Value, fits: &impl Fn(&str) -> bool) -> bool {
 }
 
 fn is_password(name: &str) -> bool {
-    ends_with_any(&letters(name), &PASSWORD_ENDINGS)
+    ends_with_any(&letters(name), PASSWORD_ENDINGS)
 }
 
 fn is_credential(name: &str) -> bool {
-    let letters = letters(name);
-    let is_named_so = SECRET_PARTS.iter().any(|part| letters.contains(part))
-        || ends_with_any(&letters, &PASSWORD_ENDINGS)
-        || ends_with_any(&letters, &SECRET_ENDINGS);
-    // Vault calls a credential `secret_id`.
-    is_named_so && (!describes(name) || letters.ends_with("secretid"))
+    let (letters, words) = (letters(name), words(name));
+    let has_term = SECRET_PARTS.iter().any(|part| letters.contains(part))
+        || words.split_whitespace().any(|word| SECRET_WORDS.contains(&word) || ends_with_any(word, SECRET_ENDINGS));
+    let only_describes = words.split_whitespace().next_back().is_some_and(|last| DESCRIBING_WORDS.contains(&last));
+    has_term && !only_describes || SECRET_IDS.iter().any(|id| letters.ends_with(id))
 }
 
-/// Whether the last word is one of [`DESCRIBING_WORDS`], in snake, kebab or camel case.
-fn describes(name: &str) -> bool {
-    let start = name.rfind(['_', '-']).map(|separator| separator + 1);
-    let start = start.or_else(|| name.rfind(|it: char| it.is_ascii_uppercase()));
-    start.is_some_and(|start| DESCRIBING_WORDS.contains(&name[start..].to_ascii_lowercase().as_str()))
+/// The words of a name in any case style, in lower case and separated by spaces: `newPINCode` has `new pin code`.
+fn words(name: &str) -> String {
+    let bytes = name.as_bytes();
+    let mut words = String::with_capacity(name.len());
+    for (index, byte) in bytes.iter().enumerate() {
+        let follows_lower_case = bytes[..index].last().is_some_and(u8::is_ascii_lowercase);
+        let precedes_word = bytes.get(index + 1..index + 3).is_some_and(|next| next.iter().all(u8::is_ascii_lowercase));
+        if byte.is_ascii_uppercase() && (follows_lower_case || precedes_word) {
+            words.push(' ');
+        }
+        words.push(if byte.is_ascii_alphabetic() { char::from(byte.to_ascii_lowercase()) } else { ' ' });
+    }
+    words
 }
 
 fn ends_with_any(letters: &str, endings: &[&str]) -> bool {

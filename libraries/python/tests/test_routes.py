@@ -42,7 +42,7 @@ def older(new: WeighedV2) -> Weighed:
 @pytest.fixture
 def shop(start_bed: StartBed) -> tuple[Bed, FastAPI]:
     service = Service("shop", Psycopg())
-    packing = service.publisher("pack", WeighedV2, Packed, recorded=True, personal=["card_token"], secret=["pin"])
+    packing = service.publisher("pack", WeighedV2, Packed, recorded=True, personal=["card_token"], secret=["code"])
     audit = service.publisher("audit", Stocked)
     bed, app = start_bed(service), FastAPI()
     app.add_middleware(RecordRequests)
@@ -76,9 +76,14 @@ def test_a_request_is_recorded_under_its_first_event_without_its_credentials(sho
     bed, app = shop
     form, multipart = "application/x-www-form-urlencoded", encode_multipart("BoUnDaRyStRiNg", {"tag": ["é", "b"]})
     upload = multipart.replace(b'name="tag"', b'name="tag"; filename="tag.txt"')
-    secrets = {"pin": 1, "to": [{"password": "p"}], "card_token": "t"}
+    secrets = {"code": 1, "to": [{"password": "p"}], "card_token": "t"}
     for name, content_type, body, stored in [
-        ("dual", "application/json", secrets, {"pin": "redacted", "to": [{"password": "redacted"}], "card_token": "t"}),
+        (
+            "dual",
+            "application/json",
+            secrets,
+            {"code": "redacted", "to": [{"password": "redacted"}], "card_token": "t"},
+        ),
         ("form", form, b"a=1+2&b=&_csrf=c", {"a": "1 2", "b": "", "_csrf": "redacted"}),
         ("multipart", MULTIPART_CONTENT, multipart, {"tag": ["é", "b"]}),
         ("upload", MULTIPART_CONTENT, upload, None),

@@ -7,10 +7,18 @@ import { Problem, type ReplyData } from "./reply.ts";
 export const REDACTED = "redacted";
 
 const PASSWORD = /(password|passwd|passphrase|pwd)(hash|digest)?$/;
-const CREDENTIAL =
-  /passw|passphrase|secret|csrf|credential|authorization|(pwd|token|apikey|privatekey|cardnumber|cvv|cvc|otp)(hash|digest)?$/;
+const SECRET_PART = new RegExp(
+  "passw|passphrase|passcode|passport|pwd|secret|credential|authori[sz]ation|csrf|xsrf|cvv|cvc|mnemonic" +
+    "|(api|access|private|session|signing|encryption)key|seedphrase|securityanswer|socialsecurity" +
+    "|(access|auth|backup|mfa|pin|recovery|reset|security|sort|verification)code" +
+    "|(account|card|routing)number|(credit|debit)card|bankaccount",
+);
+/** Short terms count only as words, which leaves out `shipping`, `discard` and `max_tokens`. */
+const SECRET_WORD = /(token|otp)(hash|digest)?\b|\b(auth|cards?|cookies?|ibans?|jwt|pan|pass|pins?|pw|ssn)\b/;
 /** The last word of a field that only describes a secret, such as `password_changed_at`. */
-const DESCRIBING = [/[_-](at|id|method|state|status|type)$/i, /^[^_-]*(At|Id|Method|State|Status|Type)$/];
+const DESCRIBING = /\b(amount|at|balance|brand|count|id|method|on|state|status|type) *$/;
+const SECRET_ID = /(national|secret|tax)id$/;
+const WORD_BREAK = /(?<=[a-z])(?=[A-Z])|(?=[A-Z][a-z]{2})|[^a-zA-Z]+/g;
 
 /** The declarations that add to the names which are secret by themselves, or take from them. */
 export interface Secrets {
@@ -23,8 +31,9 @@ export function isSecret({ personal, secret }: Secrets, name: string): boolean {
   if (secret?.includes(name)) return true;
   const letters = name.replace(/[^a-zA-Z]/g, "").toLowerCase();
   if (personal?.includes(name)) return PASSWORD.test(letters);
-  // Vault calls a credential `secret_id`.
-  return CREDENTIAL.test(letters) && (letters.endsWith("secretid") || !DESCRIBING.some((word) => word.test(name)));
+  const words = name.replace(WORD_BREAK, " ").toLowerCase();
+  const hasTerm = SECRET_PART.test(letters) || SECRET_WORD.test(words);
+  return (hasTerm && !DESCRIBING.test(words)) || SECRET_ID.test(letters);
 }
 
 /** The JSON of `value` without its secret fields, and the name and the JSON of each. A null or a flag stays. */

@@ -47,11 +47,11 @@ await test("a request is claimed as it came, and its reply is stored with its ef
 await test("a claim names its user or has a digest of its credentials, and nothing has a secret", async () => {
   const { service, log } = recorded();
   const user = ({ headers }: RequestHead) => headers.login?.toString();
-  const Account = z.object({ password: personal(z.string()), card_token: personal(z.string()), pin: z.int() });
-  service.operation("POST /accounts/{token}", Account, { user, secret: ["pin"] }, (_, body, path) => ({
-    api_key: `${body.password} ${body.pin} ${path.token}`,
+  const Account = z.object({ password: personal(z.string()), card_token: personal(z.string()), code: z.int() });
+  service.operation("POST /accounts/{token}", Account, { user, secret: ["code"] }, (_, body, path) => ({
+    api_key: `${body.password} ${body.code} ${path.token}`,
   }));
-  const account = { password: "hush-1", card_token: "kept", pin: 4711004711 };
+  const account = { password: "hush-1", card_token: "kept", code: 4711004711 };
   const callers: Record<string, string>[] = [
     { authorization: "hush-2" },
     { authorization: "hush-3" },
@@ -68,7 +68,7 @@ await test("a claim names its user or has a digest of its credentials, and nothi
     [undefined, undefined, "ada", "ada"],
   );
   assert.equal(new Set(claims.map((claim) => claim.credentials)).size, 3);
-  assert.deepEqual(claims[0]?.body, { password: "redacted", card_token: "kept", pin: "redacted" });
+  assert.deepEqual(claims[0]?.body, { password: "redacted", card_token: "kept", code: "redacted" });
   assert.doesNotMatch(JSON.stringify(log), /hush|4711004711/);
   const requests = [{ user: { id: 7 } }, { auth: { sub: "ada" } }, { user: { name: "Ada" } }, { user: false }];
   assert.deepEqual(requests.map(userIdOf), ["7", "ada", undefined, undefined]);

@@ -26,7 +26,7 @@ function form(file: string): FormData {
 
 await test("a route's request is recorded without its credentials, and is a rerun only in a sandbox", async (t) => {
   const { service, log } = recorded();
-  const publisher = service.publisher("place", [Placed], { recorded: true, personal: ["card_token"], secret: ["pin"] });
+  const publisher = service.publisher("place", [Placed], { recorded: true, personal: ["card_token"], secret: ["code"] });
   const unrecorded = service.publisher("audit", [Placed]);
   async function place() {
     caller().id ??= "ann";
@@ -56,9 +56,9 @@ await test("a route's request is recorded without its credentials, and is a reru
     "mesh.caller": "ann",
   };
   const json = (body: unknown) => new Blob([JSON.stringify(body)], { type: "application/json" });
-  const secrets = { pin: 1, to: [{ password: "p" }], card_token: "t" };
+  const secrets = { code: 1, to: [{ password: "p" }], card_token: "t" };
   const bodies = [
-    [json(secrets), "application/json", { pin: "redacted", to: [{ password: "redacted" }], card_token: "t" }],
+    [json(secrets), "application/json", { code: "redacted", to: [{ password: "redacted" }], card_token: "t" }],
     [new URLSearchParams("a=1+2&_csrf=c"), "application/x-www-form-urlencoded", { a: "1 2", _csrf: "redacted" }],
     [form(""), "multipart/form-data", { tag: ["é", "b"] }],
     [form("an upload")],

@@ -82,7 +82,7 @@ async fn file_claim(replica: &Replica, session: &str, (name, value): (&str, &str
     let url = format!("http://{}/regions/n%C3%B6rd/claims/?via=web+form", replica.address());
     let request = replica.tap.http.post(url).header(name, value);
     let request = request.header("cookie", format!("{session}; csrftoken={}", "c".repeat(32)));
-    let form = format!("cents=300&cents=700&phone=%2B49+170+555&pin=s3cr3t&csrfmiddlewaretoken={csrf_token}");
+    let form = format!("cents=300&cents=700&phone=%2B49+170+555&code=s3cr3t&csrfmiddlewaretoken={csrf_token}");
     let sent = request.header("content-type", "application/x-www-form-urlencoded").body(form).send();
     sent.await.unwrap().status().as_u16()
 }

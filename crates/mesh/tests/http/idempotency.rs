@@ -125,7 +125,7 @@ async fn an_invalid_body_claims_no_key() {
 
 /// Sends a request with secrets under the key `k`, and returns its status and whether it was replayed.
 async fn sign_up(shop: &Shop, tally: &str, headers: &[(&str, &str)], password: &str) -> (u16, bool) {
-    let doors = r#"{"1": null, "2": {"pin": "hush-1"}}"#;
+    let doors = r#"{"1": null, "2": {"code": "hush-1"}}"#;
     let json = format!(r#"{{"doors": {doors}, "password": "{password}", "answer": "hush-2", "price": 1.10}}"#);
     let request = shop.post(&format!("/accounts/{tally}")).header("content-type", "application/json").body(json);
     let request = headers.iter().fold(request, |request, (name, value)| request.header(*name, *value));

@@ -85,7 +85,7 @@ impl Operation for Add {
 #[sagamesh::operation("sign-up", shares_transactions = true, secret = ["answer"], context = tenant, user = user)]
 async fn sign_up(tx: &mut Tx, Path(name): Path<String>, body: Account) -> Result<Reply, Problem> {
     let reply =
-        add(tx, &name, body.doors.values().flatten().map(|door| i64::from(door.pin.expose_secret().len() == 6)).sum())
+        add(tx, &name, body.doors.values().flatten().map(|door| i64::from(door.code.expose_secret().len() == 6)).sum())
             .await?;
     Ok(if name == "vault" { Reply::ok(&json!({ "api_key": "hush-key" })) } else { reply })
 }
@@ -97,7 +97,7 @@ struct Account {
 
 #[derive(Debug, Clone, Deserialize)]
 struct Door {
-    pin: SecretString,
+    code: SecretString,
 }
 
 #[expect(clippy::unnecessary_wraps, reason = "the signature of the hook")]

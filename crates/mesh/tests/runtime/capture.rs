@@ -67,13 +67,13 @@ struct Book;
 impl Operation for Book {
     const NAME: &'static str = "book";
     const PERSONAL: &'static [&'static str] = &["guest"];
-    const SECRET: &'static [&'static str] = &["pin"];
+    const SECRET: &'static [&'static str] = &["code"];
     type Path = String;
     type Body = Value;
 
     async fn execute(&self, tx: &mut Tx, room: String, body: Value) -> Result<Reply, Problem> {
-        if body["pin"].is_string() {
-            return Err(Problem::bad_request("a pin is a number"));
+        if body["code"].is_string() {
+            return Err(Problem::bad_request("a code is a number"));
         }
         let id = tx.derive_id("stay");
         let insert = sqlx::query("insert into stay values ($1, $2, $3)");
@@ -158,9 +158,9 @@ async fn a_request_runs_again_with_pseudonyms_on_the_rows_that_it_names() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_request_that_is_refused_for_lack_of_its_secret_is_taken_from_the_capture() {
-    let stored_earlier = r#"update mesh.request set request = replace(request, '"guest"', '"pin":4711,"guest"')"#;
+    let stored_earlier = r#"update mesh.request set request = replace(request, '"guest"', '"code":4711,"guest"')"#;
     let flow = booked(hotel(), stored_earlier).await;
-    assert_eq!(flow.sections(SERVICE).requests[0]["mesh.body"]["pin"], "redacted");
+    assert_eq!(flow.sections(SERVICE).requests[0]["mesh.body"]["code"], "redacted");
     // The subscriber gets the request's event, and misses only the row.
     let report = replay(&flow).await.unwrap_err().to_string();
     assert!(report.contains("no rows returned") && report.contains("which lacks a secret"), "{report}");

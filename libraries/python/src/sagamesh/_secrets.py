@@ -19,12 +19,18 @@ REDACTED = "redacted"
 BODY = "mesh.body"
 
 _PASSWORD = re.compile(r"(password|passwd|passphrase|pwd)(hash|digest)?$")
-_CREDENTIAL = re.compile(
-    r"passw|passphrase|secret|csrf|credential|authorization"
-    r"|(pwd|token|apikey|privatekey|cardnumber|cvv|cvc|otp)(hash|digest)?$"
+_SECRET_PART = re.compile(
+    r"passw|passphrase|passcode|passport|pwd|secret|credential|authori[sz]ation|csrf|xsrf|cvv|cvc|mnemonic"
+    r"|(api|access|private|session|signing|encryption)key|seedphrase|securityanswer|socialsecurity"
+    r"|(access|auth|backup|mfa|pin|recovery|reset|security|sort|verification)code"
+    r"|(account|card|routing)number|(credit|debit)card|bankaccount"
 )
+# Short terms count only as words, which leaves out `shipping`, `discard` and `max_tokens`.
+_SECRET_WORD = re.compile(r"(token|otp)(hash|digest)?\b|\b(auth|cards?|cookies?|ibans?|jwt|pan|pass|pins?|pw|ssn)\b")
 # The last word of a field that only describes a secret, such as `password_changed_at`.
-_DESCRIBING = re.compile(r"[_-](?i:at|id|method|state|status|type)$|^[^_-]*(At|Id|Method|State|Status|Type)$")
+_DESCRIBING = re.compile(r"\b(amount|at|balance|brand|count|id|method|on|state|status|type) *$")
+_SECRET_ID = re.compile(r"(national|secret|tax)id$")
+_WORD_BREAK = re.compile(r"(?<=[a-z])(?=[A-Z])|(?=[A-Z][a-z]{2})|[^a-zA-Z]+")
 _NOT_STORED = Problem.conflict("the request was done, and its reply was not stored because it held a secret")
 
 
@@ -78,9 +84,9 @@ def _is_named_so(name: str, is_personal: bool) -> bool:
     letters = re.sub("[^a-zA-Z]", "", name).lower()
     if is_personal:
         return _PASSWORD.search(letters) is not None
-    # Vault calls a credential `secret_id`.
-    describes = _DESCRIBING.search(name) is not None and not letters.endswith("secretid")
-    return _CREDENTIAL.search(letters) is not None and not describes
+    words = _WORD_BREAK.sub(" ", name).lower()
+    has_term = _SECRET_PART.search(letters) or _SECRET_WORD.search(words)
+    return bool((has_term and not _DESCRIBING.search(words)) or _SECRET_ID.search(letters))
 
 
 def secret_fields(annotation: Any, own_name: str) -> list[str]:

@@ -66,7 +66,7 @@ class ClaimAudited(Event, service="probe", key="id", end=True):
 
 
 service = Service("probe", Django())
-claims = service.publisher("file-claim", ClaimFiled, recorded=True, personal=["phone"], secret=["pin"])
+claims = service.publisher("file-claim", ClaimFiled, recorded=True, personal=["phone"], secret=["code"])
 audit = service.publisher("audit", ClaimAudited)
 service.capture("probe_rate", keys={"region": "region"}, personal=["agent"])
 service.flow("claim", entry=ClaimFiled, ends=[ClaimAudited])
