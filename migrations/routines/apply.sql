@@ -124,7 +124,8 @@ begin
     if mesh.has_bad_escape(work) then
         perform mesh.refuse('an event or a reply has a NUL character or a lone surrogate in a string');
     end if;
-    members := array(select json_array_elements(work::json));
+    -- A member that is null has left the batch, as have those that are missing at the end.
+    members := array(select case when json_typeof(member) <> 'null' then member end from json_array_elements(work::json) as member);
     if (cardinality(members) = cardinality(tickets) or cardinality(members) < cardinality(tickets) and first ?| '{batch,root}')
        is not true or first ?| '{letter,reset,redo,rehearsal}' then
         raise exception 'mesh.apply_batch: call it once after mesh.claim_all or mesh.claim_requests, in the same transaction, with an '
@@ -149,9 +150,9 @@ begin
 
     if first ? 'root' then
         perform mesh.finish_requests(tickets, members, effects);
-    elsif cardinality(members) < cardinality(tickets) then
-        delete from mesh.inbox i using unnest(tickets[cardinality(members) + 1:]) as ticket
-        where i.event_id = (ticket ->> 'occurrence')::uuid and i.subscriber = ticket ->> 'subscriber';
+    elsif num_nonnulls(variadic members) < cardinality(tickets) then
+        delete from mesh.inbox i using unnest(tickets, members) as _ (ticket, member)
+        where member is null and i.event_id = (ticket ->> 'occurrence')::uuid and i.subscriber = ticket ->> 'subscriber';
     end if;
     if first ? 'step' then
         perform mesh.save_sagas(tickets, array(select member -> 'saga' from unnest(members) as member));

@@ -19,7 +19,7 @@ from sqlalchemy.ext.asyncio import create_async_engine
 from sqlalchemy.orm import DeclarativeBase, Mapped, mapped_column
 
 from adapters import ADAPTERS, execute, savepoint, styled
-from sagamesh import Call, Database, DeclarationError, Effects, Problem, Saga, Service, Tx, step
+from sagamesh import Call, Database, DeclarationError, Effects, Problem, Reject, Saga, Service, Tx, step
 from sagamesh._batcher import Batcher
 from sagamesh._database import invoke, run
 from sagamesh._failures import Fault, blame
@@ -298,6 +298,30 @@ def test_a_failure_ends_only_its_own_batch(shop: Shop) -> None:
         assert shop.deliver("a", "b" if shop.act is roll_back_first else "taken").json == {"handler_ms": []}
     shop.act = add
     assert (len(shop.deliver("a", "b").json["handler_ms"]), committed(shop.bed)) == (2, (2, 3, 2))
+
+
+@pytest.mark.usefixtures("in_threes")
+def test_a_handler_that_fails_before_its_first_statement_leaves_its_batch(shop: Shop) -> None:
+    async def act(tx: Any, name: str) -> None:
+        if name not in errors:
+            return await insert(tx, name)
+        tx.publish(Stocked(name=name))
+        if hasattr(tx.db, "flush"):
+            tx.db.add(Item(name=name))
+        if name == "unsaved" and hasattr(tx.db, "vendor"):
+            Shelf(pk="no number").save()
+        raise errors[name]
+
+    shop.act, errors = act, {"bad": Reject("no"), "unsaved": ValueError("no"), "refused": Problem.conflict("no")}
+    failures = shop.deliver("a", "bad", "unsaved", "b").json["failures"]
+    assert [(it["index"], it["status"]) for it in failures] == [(1, 422), (2, 500)]
+    assert (failures[0]["body"], "mesh-stack" in failures[1]["headers"], committed(shop.bed)) == ("no", True, (2, 2, 2))
+
+    key = str(uuid4())
+    answers = shop.together(shop.request("c"), shop.request("refused", key), shop.request("d"))
+    assert ([it.status for it in answers], shop.transactions()) == ([200, 409, 200], 2)
+    assert (sorted(shop.runs), committed(shop.bed)) == (["a", "b", "bad", "c", "d", "refused", "unsaved"], (2, 4, 4))
+    assert shop.bed.sql("select from mesh.idempotency") == []
 
 
 async def driver_of(db: Any) -> Any:

@@ -76,8 +76,8 @@ export interface OperationOptions<Db, Declared extends AnyEvent, Path> extends P
    * service's `batch` is.
    *
    * A lone request runs at once. Those that arrive during a transaction share the next one, as the deliveries of
-   * `SubscriberOptions.batch` do. Each has its own reply, span and `AsyncLocalStorage`. If one handler throws, the
-   * batch is rolled back and each request runs alone, so a handler may run once more: keep outside effects out of it.
+   * `SubscriberOptions.batch` do. Each has its own reply, span and `AsyncLocalStorage`. If one handler throws after it
+   * has sent a statement, the batch is rolled back and each request runs alone, so keep outside effects out of it.
    * For a second after a batch of 24 or more, a request waits up to 15 ms for others.
    *
    * Requests run alone if their handlers are slow or fail often, or if their body exceeds 16 KiB. They also do if a

@@ -88,7 +88,8 @@ export interface SubscriberOptions<Db, Declared extends AnyEvent = never> extend
    * Lets up to this many deliveries of different keys share a transaction, which is faster under load. The default is
    * the service's `batch`, and the maximum 256. With 1, each delivery has its own transaction.
    *
-   * Your handler stays the same, and runs for one event after the other. The batch is rolled back if a handler fails,
+   * Your handler stays the same, and runs for one event after the other. A handler that fails before its first
+   * statement leaves the batch, and the others commit. The batch is rolled back if a handler fails later,
    * runs for a second, or waits 100 ms for a lock. Each event is then delivered alone, and the batch has used no attempt.
    * "Share transactions under load" in the guide to tuning lists what still differs, such as `now()`.
    *
@@ -192,19 +193,27 @@ export function deliverAlone<Db>(
   });
 }
 
-/** Runs a list of deliveries in one transaction. The answer leaves out those for which there was no time. */
+/** The answer to a list. It leaves out the deliveries for which there was no time. */
+export interface ListAnswer {
+  handler_ms: number[];
+  /** The errors of the handlers that have left the batch. */
+  errors: { index: number; error: unknown }[];
+}
+
+/** Runs a list of deliveries in one transaction. */
 export function deliverTogether<Db>(
   database: Database<Db>,
   timeoutMs: number,
   events: Posted[],
   handle: Batch<Db>["handle"],
-): Promise<unknown> {
+): Promise<ListAnswer> {
   const refusal = hookRefusal(database);
   if (refusal) throw refusal;
   const claim = ["claim_all", JSON.stringify(events.map(({ delivery }) => delivery))] as const;
   return transactInTime(database, timeoutMs, async (db) => {
     const members = await runBatch({ database, db }, { claim, handle });
-    const answer = timesOf(members.map((member) => member?.ms ?? 0));
+    const errors = members.flatMap((member, index) => (member && !member.outcome ? [{ index, error: member.error }] : []));
+    const answer = { ...timesOf(members.map((member) => (member?.outcome ? member.ms : 0))), errors };
     return members.some(Boolean) ? answer : new Rollback(answer);
   });
 }

@@ -16,7 +16,7 @@ import { describe } from "../src/describe.ts";
 import type { Emitter } from "../src/effects.ts";
 import { Outage } from "../src/failure.ts";
 import * as sagamesh from "../src/index.ts";
-import { event, Problem, type Database, type RequestTx, type Tx } from "../src/index.ts";
+import { event, Problem, Reject, type Database, type RequestTx, type Tx } from "../src/index.ts";
 import { withTicket } from "../src/testing/ticket.ts";
 import { posted, send, stopClock } from "./harness.ts";
 import { ORMS, type Orm } from "./orms.ts";
@@ -49,9 +49,13 @@ async function transactions(ids: string[]) {
   return xids.map((xid) => xids.indexOf(xid));
 }
 
-/** A service whose parts write a row and publish, and then run the handler that `special` has for the id. */
+/**
+ * A service whose parts publish and write a row, and then run the handler that `special` has for the id. They throw an
+ * error of `refusals` before the row.
+ */
 function bench({ database, statement }: Orm<unknown>, changes: Partial<Database<unknown>> = {}) {
   const [calls, logged, special] = [[] as string[], [] as string[], new Map<string, Handler>()];
+  const [runs, refusals] = [[] as string[], new Map<string, Error>()];
   const query: Database<unknown>["query"] = (db, text, values) => {
     calls.push(String(/mesh\.(\w+)/.exec(text)?.[1]));
     return database.query(db, text, values);
@@ -59,8 +63,10 @@ function bench({ database, statement }: Orm<unknown>, changes: Partial<Database<
   const log = (message: string, error: unknown) => logged.push(`${message} ${error}`);
   const service = sagamesh.service("shop", { db: { ...database, query, ...changes }, log });
   const handle = async (tx: Tx<unknown, typeof Done>, { id }: { id: string }) => {
-    await statement(tx.db, `insert into note values ('${id}')`);
+    runs.push(id);
     tx.publish(Done, { id });
+    if (refusals.has(id)) throw refusals.get(id);
+    await statement(tx.db, `insert into note values ('${id}')`);
     await special.get(id)?.(tx, id);
     return { id, user: user.getStore(), tenant: tx.context.tenant };
   };
@@ -86,7 +92,7 @@ function bench({ database, statement }: Orm<unknown>, changes: Partial<Database<
     const [first, ...others] = [post(randomUUID()), ...start()];
     return (await Promise.all([first, Promise.all(others as Promise<Result>[])]))[1];
   };
-  return { service, saga, calls, logged, special, post, deliver, together };
+  return { service, saga, calls, logged, special, runs, refusals, post, deliver, together };
 }
 
 for (const [name, orm] of Object.entries(orms)) {
@@ -102,6 +108,27 @@ for (const [name, orm] of Object.entries(orms)) {
     const own = `select count(*) from mesh.outbox
                  where partition_key = any ($1) and strpos(headers, '"ce-ctxtenant","' || partition_key) > 0`;
     assert.deepEqual(await column(own, all), ["5"]);
+  });
+
+  await test(`${name}: a handler that fails before its first statement leaves its batch`, async () => {
+    const [{ runs, refusals, post, deliver, together }, events, steps, requests] = [bench(orm), ids(3), ids(3), ids(3)];
+    for (const [part, all] of Object.entries({ work: events, step: steps })) {
+      refusals.set(all[1] as string, new Reject("no"));
+      const [{ index, status, body }, ...more] = (await deliver(part, all)).body.failures;
+      assert.deepEqual([index, status, body, more], [1, 422, "no", []]);
+      assert.deepEqual(await column("select count(*) from mesh.inbox where event_id = any ($1)", all), ["2"]);
+    }
+    assert.deepEqual(await column("select count(*) from mesh.saga_state where key = any ($1)", steps), ["2"]);
+    refusals.set(requests[1] as string, Problem.conflict("no"));
+    const responses = await together(() => requests.map((id) => post(id, id)));
+    assert.deepEqual(
+      responses.map(({ status }) => status),
+      [200, 409, 200],
+    );
+    for (const all of [events, steps, requests]) {
+      assert.deepEqual([runs.filter((id) => all.includes(id as never)), await transactions(all)], [all, [0, 0]]);
+      assert.deepEqual(await column("select count(*) from mesh.outbox where partition_key = any ($1)", all), ["2"]);
+    }
   });
 
   await test(`${name}: a statement that is not plain is not sent among others, and its part stays alone`, async () => {

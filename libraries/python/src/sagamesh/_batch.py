@@ -1,7 +1,7 @@
 """Runs several deliveries or requests in one transaction, each as if the transaction were its own.
 
-Only plain statements on a plain schema share one, so a handler leaves nothing behind but its rows. A batch never
-decides a failure: its members then run alone.
+Only plain statements on a plain schema share one, so a handler leaves nothing behind but its rows. A handler that
+fails before it has sent any SQL leaves the batch with its error. After any other failure, all members run alone.
 """
 
 import json
@@ -15,6 +15,7 @@ from typing import Any
 from uuid import UUID
 
 from ._database import Database, call, in_context
+from ._failures import sqlstate
 from ._handlers import Batchable
 from ._hooks import MustRunAlone
 from ._patience import limit
@@ -46,7 +47,7 @@ class Handled:
 
 
 class Batch:
-    """One transaction of `handler`. Any error rolls all of it back."""
+    """One transaction of `handler`. An error that `run` raises has rolled all of it back."""
 
     def __init__(self, database: Database[Any], handler: Batchable, members: Sequence[Member]) -> None:
         self._database = database
@@ -54,7 +55,9 @@ class Batch:
         self._members = members
         self._screen = Screen()
         self.handled: list[Handled | None] = []
-        """In order, with `None` for an unclaimed one. Those for which no time was left are missing."""
+        """In order, with `None` for an unclaimed or failed one. Those for which no time was left are missing."""
+        self.errors: dict[int, Exception] = {}
+        """The errors of those that have left, by index. Only the commit proves that the batch has not caused them."""
         self.is_committing = False
 
     async def run(self, claim: str, claimed: str, *, timeout_seconds: float | None, within_seconds: float) -> None:
@@ -89,7 +92,9 @@ class Batch:
         with database._screen(db, self._screen), database._share(db) as renew:
             await self._handle_all(db, watch, claims, begun["states"], deadline, renew)
             renew()
-        results = [it.result if it else {"effects": []} for it in self.handled]
+        results: list[Any] = [it.result if it else {"effects": []} for it in self.handled]
+        for index in self.errors:
+            results[index] = None
         await call(database, db, "apply_batch", json.dumps(results))
         self.is_committing = True
 
@@ -106,17 +111,29 @@ class Batch:
             if claim is None:
                 self.handled.append(None)
                 continue
-            if any(self.handled) and time.perf_counter() > deadline:
+            if (any(self.handled) or self.errors) and time.perf_counter() > deadline:
                 return
             renew()
             began = time.perf_counter()
             with watch.limiting_member(limit(_MEMBER_SECONDS_MAX)):
                 work = self._handle(db, member, UUID(claim["seed"]), state)
                 result = await in_context(_variables_of(member, watch), work)
-            self.handled.append(Handled(result, time.perf_counter() - began))
+            if isinstance(result, Exception):
+                self.errors[len(self.handled)] = result
+                self.handled.append(None)
+            else:
+                self.handled.append(Handled(result, time.perf_counter() - began))
 
-    async def _handle(self, db: Any, member: Member, seed: UUID, state: Any) -> dict[str, Any]:
-        result = await member.work(db, seed, state)
+    async def _handle(self, db: Any, member: Member, seed: UUID, state: Any) -> dict[str, Any] | Exception:
+        self._screen.begin_handler()
+        try:
+            result = await member.work(db, seed, state)
+        except Exception as error:
+            # An error of a database may be a lost race, after which the handler runs again without using an attempt.
+            if self._screen.has_sent or self._screen.refusal or isinstance(error, MustRunAlone) or sqlstate(error):
+                raise
+            self._database._discard(db)
+            return error
         await self._database._flush(db)
         self._screen.end_handler()
         return result

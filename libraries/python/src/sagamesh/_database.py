@@ -80,6 +80,9 @@ class Database(ABC, Generic[Db]):
         """
         return nullcontext(lambda: None)
 
+    def _discard(self, db: Db) -> None:
+        """Makes the ORM forget that a handler of a batch has failed, which has sent no statement."""
+
     def _after_commit(self, db: Db, function: Callable[[], None]) -> None:
         """Calls `function` after the commit of the application's own transaction, if the adapter can see that."""
 

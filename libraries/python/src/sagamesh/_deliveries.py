@@ -26,19 +26,30 @@ from ._tracing import continued
 from ._tx import handling, transaction
 
 
-async def deliver(
-    service: Registry[Any], consumer: Consumer, events: Sequence[dict[str, Any]], scope: Scope | None = None
+async def deliver(service: Registry[Any], consumer: Consumer, event: dict[str, Any]) -> Response:
+    """Runs a subscriber or a step for one event."""
+    work = partial(_handle, service, consumer, event)
+    return await _transact(service.database, event["delivery"], work, is_step=isinstance(consumer, SagaStep))
+
+
+async def deliver_batch(
+    service: Registry[Any],
+    consumer: Consumer,
+    events: Sequence[dict[str, Any]],
+    scope: Scope | None,
+    respond: Callable[[dict[str, Any], Exception], Response],
 ) -> Response:
-    """Runs a subscriber or a step, for one event or for a batch."""
-    database = service.database
+    """Runs the events in one transaction. `respond` gives the response that an event's error would get alone."""
     works = [partial(_handle, service, consumer, one) for one in events]
     tickets = [one["delivery"] for one in events]
-    if len(events) == 1:
-        return await _transact(database, tickets[0], works[0], is_step=isinstance(consumer, SagaStep))
     with members_of(works, scope) as members:
-        batch = Batch(database, consumer, members)
+        batch = Batch(service.database, consumer, members)
         await batch.run("claim_all", json.dumps(tickets), timeout_seconds=_seconds(tickets), within_seconds=math.inf)
-    return _timed([it.seconds if it else 0 for it in batch.handled])
+    failures = []
+    for index, error in batch.errors.items():
+        response = respond(events[index], error)
+        failures.append({"index": index, **vars(response), "body": response.body.decode()})
+    return _timed([it.seconds if it else 0 for it in batch.handled], failures)
 
 
 async def record(service: Registry[Any], subscriber: Subscriber, recorded: Record, body: dict[str, Any]) -> Response:
@@ -49,7 +60,7 @@ async def record(service: Registry[Any], subscriber: Subscriber, recorded: Recor
             raise Reject(f"the result of {subscriber.name} does not fit its type: {summary(error)}") from None
         return recorded.function(tx, event, result)
 
-    return await deliver(service, replace(subscriber, function=function), [body["event"]])
+    return await deliver(service, replace(subscriber, function=function), body["event"])
 
 
 async def give_up(
@@ -57,7 +68,7 @@ async def give_up(
 ) -> Response:
     gave_up = GaveUp(body["idempotency_key"], body["error"])
     consumer = replace(subscriber, function=lambda tx, event: function(tx, event, gave_up))
-    return await deliver(service, consumer, [body["event"]])
+    return await deliver(service, consumer, body["event"])
 
 
 async def reset(database: Database[Any], hooks: Sequence[Handler], ticket: str) -> Response:
@@ -109,9 +120,10 @@ async def _transact(database: Database[Any], ticket: str, work: Work, *, is_step
     return _timed([seconds])
 
 
-def _timed(seconds: list[float]) -> Response:
-    """The sidecar sizes its lists by the handlers' times, and posts the deliveries without one again."""
-    return Response.json({"handler_ms": [round(it * 1000, 3) for it in seconds]})
+def _timed(seconds: list[float], failures: Sequence[dict[str, Any]] = ()) -> Response:
+    """The sidecar sizes its lists by the handlers' times, and posts the deliveries without one or a failure again."""
+    times = {"handler_ms": [round(it * 1000, 3) for it in seconds]}
+    return Response.json({**times, "failures": failures} if failures else times)
 
 
 def _seconds(tickets: list[str]) -> float | None:

@@ -176,6 +176,8 @@ class Invocation:
             await waiting.turn
             if joined.reply is not None:
                 return {"reply": self._reply}
+            if joined.error:
+                raise joined.error
             if joined.may_be_done and "idempotency-key" not in self.request.headers:
                 raise OutcomeUnknown()
             self._may_be_done = joined.may_be_done

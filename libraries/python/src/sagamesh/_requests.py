@@ -24,12 +24,13 @@ log = logging.getLogger("sagamesh")
 
 @dataclass
 class Joined:
-    """A valid request that waits for a batch. Without a `reply` afterwards, it has to run alone."""
+    """A valid request that waits for a batch. Without a `reply` or an `error` afterwards, it has to run alone."""
 
     claim: str
     """The argument of `mesh.claim_request`."""
     member: Member
     reply: dict[str, Any] | None = None
+    error: Exception | None = None
     may_be_done: bool = False
     """The outcome of its batch's commit is unknown."""
     was_abandoned: bool = False
@@ -63,6 +64,8 @@ async def share(service: Registry[Any], operation: Operation, requests: Sequence
             for request, handled in zip(requests, batch.handled, strict=False):
                 request.may_be_done = handled is not None
         return None if fault_of(error) in (Fault.OUTAGE, Fault.BUSY_POOL) else []
+    for index, failure in batch.errors.items():
+        requests[index].error = failure
     done = [(request, handled) for request, handled in zip(requests, batch.handled, strict=False) if handled]
     for request, handled in done:
         request.reply = handled.result["reply"]

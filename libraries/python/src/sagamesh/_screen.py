@@ -10,6 +10,8 @@ from ._sql import cached_by_text
 
 # The comment that a tracer appends. It may name the route `/mesh/`, and its characters cannot spell a statement.
 _TRACE_COMMENT = re.compile(r" /\*\w+='[\w%./~-]*'(?:,\w+='[\w%./~-]*')*\*/(?=;?\Z)", re.ASCII)
+# The library sends this read for a handler, and it leaves nothing to roll back.
+_FIND_ROWS = re.compile(r"select mesh\.find_rows\([^()]*\)[ a-z]*")
 
 _why_not_plain = cached_by_text(why_not_plain)
 
@@ -24,8 +26,14 @@ class Screen:
     def __init__(self) -> None:
         self.refusal: MustRunAlone | None = None
         """It is kept, because the handler may catch it."""
+        self.has_sent = False
+        """Whether the running handler has sent a statement."""
         self._savepoints: list[str] = []
         self._has_rolled_back = False
+
+    def begin_handler(self) -> None:
+        self.has_sent = self._has_rolled_back = False
+        self._savepoints.clear()
 
     def admits(self, text: str) -> bool:
         """Whether to send `text`, which is false for the command of a savepoint. Raises if it is not plain."""
@@ -34,6 +42,7 @@ class Screen:
         why = _why_not_plain(text)
         if why is None:
             self._check()
+            self.has_sent = self.has_sent or not _FIND_ROWS.fullmatch(text)
             return True
         if command := only_command(text):
             self.note(command)
@@ -57,7 +66,6 @@ class Screen:
     def end_handler(self) -> None:
         """Call it after a handler has returned."""
         self._check()
-        self._savepoints.clear()
 
     def refuse(self, why: str) -> NoReturn:
         self.refusal = self.refusal or MustRunAlone(why)

@@ -116,8 +116,9 @@ class Service(Registry[Db]):
         Args:
             name: Its stored name. The default is the function's, with dashes; pass that before you rename it.
             batch: Lets up to this many deliveries share a transaction, at most 256. The default is the service's, and 1
-                opts out. The function is still called for each event. If a call fails, waits 100 ms for a lock or takes
-                a second, the batch is rolled back and each event comes alone, which uses no attempt. A subscriber runs
+                opts out. The function is still called for each event. A call that fails before its first statement
+                leaves the batch, and the others commit. If one fails later, waits 100 ms for a lock or takes a second,
+                the batch is rolled back and each event comes alone, which uses no attempt. A subscriber runs
                 alone for good if a statement or the schema is not plain, or if its transaction has hooks. The log and
                 `meshctl subscribers list` then say why. "Share transactions under load" in docs/guides/tuning.md has
                 the rule, and what still differs, such as `now()`.
@@ -241,9 +242,9 @@ class Service(Registry[Db]):
                 so a repeated request gets 409.
             batch: Lets up to this many requests share a transaction, as a subscriber's deliveries do, but at most 128.
                 Without it each has its own, whatever the service's `batch`. Only requests that arrive during another's
-                transaction wait. After a failure each request runs again alone, so do not set it if the function acts
-                outside the database. A request with a body above 16 KiB always runs alone, and so does each under
-                Django's URLs, where it has its own thread and connection.
+                transaction wait. If one fails after it has sent a statement, each request runs again alone, so do not
+                set it if the function acts outside the database. A request with a body above 16 KiB always runs alone,
+                and so does each under Django's URLs, where it has its own thread and connection.
         """
 
         def declare(

@@ -10,6 +10,7 @@ from sqlalchemy import Connection, Engine, NullPool, event
 from sqlalchemy.orm import Session
 
 from ._drivers import driver_of
+from ._failures import transaction_ended
 from ._hooks import MustRunAlone, package_of, refuse_hooks, refuse_overrides
 from ._screen import Screen
 from ._sessions import followers_of
@@ -62,6 +63,9 @@ def sharing(db: object, session: Session, info: dict[Any, Any]) -> Iterator[Call
         return [attributes, listeners, connection.get_execution_options()]
 
     def renew() -> None:
+        # A failed flush rolls back, even if it could not build its statement.
+        if not connection.in_transaction():
+            raise transaction_ended()
         if setup() != first_setup:
             raise MustRunAlone("it adds a listener, an attribute or an option to its session")
         session.expunge_all()

@@ -2,6 +2,7 @@
 
 import json
 from datetime import timedelta
+from functools import partial
 from typing import Any
 
 from pydantic import ValidationError
@@ -77,7 +78,12 @@ async def dispatch(service: Registry[Any], kind: str, name: str, body: Any, requ
             work = _answers.call(it, body, request.headers["webhook-id"], attempt)
             return await attempt.run(it.function, work, host.in_spare_thread, host.hang_up)
         case "subscribers", (Subscriber() | SagaStep(has_transaction=True)) as consumer:
-            work = _deliveries.deliver(service, consumer, body if isinstance(body, list) else [body], host.member_scope)
+            if _is_batch(body):
+                work = _deliveries.deliver_batch(
+                    service, consumer, body, host.member_scope, partial(_failure, service, name)
+                )
+            else:
+                work = _deliveries.deliver(service, consumer, _only(body))
         case "results", Subscriber(record=Record() as record) as it:
             work = _deliveries.record(service, it, record, body)
         case "giveups", Subscriber(give_up=give_up) as it if give_up:

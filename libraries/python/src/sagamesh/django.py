@@ -236,6 +236,10 @@ class Django(Adapter[BaseDatabaseWrapper]):
 
         return nullcontext(refuse_on_commit)
 
+    def _discard(self, db: BaseDatabaseWrapper) -> None:
+        # `save` asks for a rollback after any error, even if it could not build its statement.
+        db.set_rollback(False)
+
     def _after_commit(self, db: BaseDatabaseWrapper, function: Callable[[], None]) -> None:
         if db.in_atomic_block:
             db.on_commit(function)

@@ -1,4 +1,4 @@
-// Answers the sidecar's lists of deliveries and steps. A list never decides a failure: its members then come alone.
+// Answers the sidecar's lists of deliveries and steps. The members of a list that is rolled back come alone.
 
 import { Busy, Outage } from "../failure.ts";
 import { json, type Response } from "../http/message.ts";

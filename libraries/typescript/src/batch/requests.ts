@@ -83,16 +83,18 @@ async function runTogether<Db>(registry: Registry<Db>, members: [Member<Db>, ...
   } catch (error) {
     noteAlone(registry, operation.name, error);
     for (const [index, member] of members.entries()) {
-      const lost = error instanceof LostCommit && handled[index] ? error : undefined;
+      const lost = error instanceof LostCommit && handled[index]?.outcome ? error : undefined;
       // Without a key, another run could not find out whether the commit has succeeded.
       if (lost && !member.request.hasKey) member.answer(Promise.reject(lost));
       else void runAlone(member, lost);
     }
     return error instanceof Outage || error instanceof Busy ? undefined : "failed";
   }
-  if (handled.some((member) => member?.outcome.effects.length)) hint.send();
+  if (handled.some((member) => member?.outcome?.effects.length)) hint.send();
   for (const [index, member] of members.entries()) {
-    if (handled[index]) member.answer({ reply: replies[index] as ReplyData });
+    const ended = handled[index];
+    if (ended?.outcome) member.answer({ reply: replies[index] as ReplyData });
+    else if (ended) member.answer(Promise.reject(ended.error));
     else void runAlone(member);
   }
   return handled.flatMap((member) => member?.ms ?? []);

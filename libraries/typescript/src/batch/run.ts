@@ -1,11 +1,13 @@
 // Runs the handlers of several deliveries or requests in one transaction, each as if that were its own.
 //
-// Only plain statements on a plain schema share one, so a handler leaves nothing behind but its rows.
+// Only plain statements on a plain schema share one, so a handler leaves nothing behind but its rows. A handler that
+// fails before it has sent any SQL leaves the batch with its error. After any other failure, all members run alone.
 
 import { sessionOf } from "../connection/session.ts";
 import { call } from "../database.ts";
 import { within } from "../deadline.ts";
 import type { Effect } from "../effects.ts";
+import { Interruption, Outage, serverError } from "../failure.ts";
 import type { ReplyData } from "../reply.ts";
 import type { Claim, Open } from "../tx.ts";
 import { Unshareable } from "./alone.ts";
@@ -40,8 +42,16 @@ export interface Batch<Db> {
 
 /** A member whose handler has run. */
 export interface Handled {
-  readonly outcome: Outcome;
+  /** It is absent if the handler has failed, and left the batch. */
+  readonly outcome?: Outcome;
+  /** Why it has failed. Only the commit proves that the batch has not caused that. */
+  readonly error?: unknown;
   readonly ms: number;
+}
+
+/** An error of a database may be a lost race, after which the handler runs again without using an attempt. */
+function isOwnFailure(error: unknown): boolean {
+  return !(error instanceof Outage || error instanceof Interruption || error instanceof Unshareable || serverError(error));
 }
 
 interface Begun {
@@ -69,7 +79,14 @@ export async function runBatch<Db>({ database, db }: Open<Db>, batch: Batch<Db>)
   const runMember = async (seed: string, index: number): Promise<Handled> => {
     const startedAt = performance.now();
     const claim = { database, db, seed, isShared: true };
-    const outcome = await inOwnContext(() => batch.handle(claim, index, begun.states?.[index] ?? undefined));
+    screen.beginHandler();
+    let outcome: Outcome;
+    try {
+      outcome = await inOwnContext(() => batch.handle(claim, index, begun.states?.[index] ?? undefined));
+    } catch (error) {
+      if (screen.hasSent || screen.refusal || !isOwnFailure(error)) throw error;
+      return { error, ms: performance.now() - startedAt };
+    }
     screen.endHandler();
     return { outcome, ms: performance.now() - startedAt };
   };
@@ -93,7 +110,8 @@ export async function runBatch<Db>({ database, db }: Open<Db>, batch: Batch<Db>)
     throw screen.refusal ?? error;
   }
   session.screen = undefined;
+  const outcomes = members.map((member) => (member ? (member.outcome ?? null) : { effects: [] }));
   // This also fails if a handler has swallowed an error, which a commit would turn into a silent rollback.
-  await call(database, db, "apply_batch", JSON.stringify(members.map((member) => member?.outcome ?? { effects: [] })));
+  await call(database, db, "apply_batch", JSON.stringify(outcomes));
   return members;
 }

@@ -8,20 +8,31 @@ import type { Screening } from "../connection/session.ts";
 import { Unshareable } from "./alone.ts";
 import { whyNotPlain } from "./plain.ts";
 
+/** The library sends this read for a handler, and it leaves nothing to roll back. */
+const FIND_ROWS = "select mesh.find_rows($1::text, $2::text) as result";
+
 /** Judges what the handlers of one batch are about to send. */
 export class Screen implements Screening {
   /** It is kept, because the handler may catch it. */
   refusal: Unshareable | undefined;
+  /** Whether the running handler has sent a statement. */
+  hasSent = false;
   /** The handlers of a batch mostly send the same texts. */
   readonly #plain = new Set<string>();
   #savepoints: string[] = [];
   #hasRolledBack = false;
+
+  beginHandler(): void {
+    this.hasSent = this.#hasRolledBack = false;
+    this.#savepoints = [];
+  }
 
   admits(text: string): boolean {
     const why = this.#plain.has(text) ? undefined : whyNotPlain(text);
     if (why === undefined) {
       this.#plain.add(text);
       this.#check();
+      this.hasSent ||= text !== FIND_ROWS;
       return true;
     }
     const { command, name } = onlySavepointStatement(text) ?? this.refuse(`it has a statement that ${why}`);
@@ -36,7 +47,6 @@ export class Screen implements Screening {
   /** Call it after a handler has returned. */
   endHandler(): void {
     this.#check();
-    this.#savepoints = [];
   }
 
   refuse(why: string): never {

@@ -15,7 +15,7 @@ import { Problem } from "../reply.ts";
 import { notedState } from "../report.ts";
 import { personalFields } from "../schema.ts";
 import { deliverStep, runStep, type Step, type StepRequest } from "../step.ts";
-import { callOut, deliver, giveUp, recordResult, reset, type Posted } from "../subscriber.ts";
+import { callOut, deliver, giveUp, recordResult, reset, type ListAnswer, type Posted } from "../subscriber.ts";
 import { traced } from "../trace.ts";
 import { VERSION } from "../version.ts";
 import { header, json, parseJson, readBody, whileConnected, type Request, type Response } from "./message.ts";
@@ -51,6 +51,14 @@ async function runSteps(step: Step, body: StepRequest | StepRequest[]) {
   return Array.isArray(body) ? answers : answers[0];
 }
 
+/** Each handler that has left a batch gets the response that its error would get alone. */
+function delivered<Db>(registry: Registry<Db>, name: string, body: unknown, answer: unknown): Response {
+  if (!isList(body)) return json(200, answer);
+  const { handler_ms, errors } = answer as ListAnswer;
+  const failures = errors.map(({ index, error }) => ({ index, ...failure(registry, name, error, (body as Posted[])[index]) }));
+  return json(200, failures.length > 0 ? { handler_ms, failures } : { handler_ms });
+}
+
 async function dispatch<Db>(registry: Registry<Db>, kind: string, name: string, body: unknown, request: Request) {
   if (kind === "health" && name === "program") {
     registry.hint.learn((body as { hint_port?: unknown } | null)?.hint_port);
@@ -66,7 +74,9 @@ async function dispatch<Db>(registry: Registry<Db>, kind: string, name: string, 
     const key = header(request, "webhook-id") ?? posted.id;
     return json(200, await whileConnected(request, (controller) => callOut(subscriber, posted, key, controller)));
   }
-  if (subscriber) return json(200, await deliver(registry.database(), subscriber, [body].flat() as Posted[]));
+  if (subscriber) {
+    return delivered(registry, name, body, await deliver(registry.database(), subscriber, [body].flat() as Posted[]));
+  }
 
   const caller = kind === "results" && registry.subscribers.get(name);
   if (caller) return json(200, await recordResult(registry.database(), caller, body as never));
@@ -79,7 +89,7 @@ async function dispatch<Db>(registry: Registry<Db>, kind: string, name: string, 
 
   const step = registry.steps.get(name);
   if (kind === "subscribers" && step?.hasTransaction) {
-    return json(200, await deliverStep(registry.database(), step, [body].flat() as Posted[]));
+    return delivered(registry, name, body, await deliverStep(registry.database(), step, [body].flat() as Posted[]));
   }
   if (kind === "steps" && step && !step.hasTransaction) return json(200, await runSteps(step, body as StepRequest));
 
