@@ -47,7 +47,7 @@ declare
     ticket   constant jsonb := delivery;
     root     constant uuid := ticket ->> 'root';
     first    constant uuid := ticket #>> '{redo,events,0,id}';
-    -- The stream has only digests of the `Idempotency-Key` and of the request, which `mesh.claim_scoped_key` looks for too.
+    -- The stream has only digests of the `Idempotency-Key` and of the request, which `mesh.claim_idempotency_key` looks for.
     restored constant text := 'restored ' || split_part(ticket ->> 'digest', '.', 1);
     setting  text;
 begin

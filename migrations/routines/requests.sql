@@ -1,5 +1,5 @@
--- Begins and ends the HTTP requests and named publishers of a library, with their `Idempotency-Key` and their record for replays. The
--- setting `mesh.request` of the transaction holds what `mesh.apply` stores of a request.
+-- Begins and ends the HTTP requests and named publishers of a library, with their reply and their record for replays. The setting
+-- `mesh.request` of the transaction holds what `mesh.apply` stores of a request.
 
 create or replace function mesh.claim_request(request text) returns text language plpgsql
 set search_path = pg_catalog, pg_temp set jit = off set plan_cache_mode = force_generic_plan set enable_seqscan = off as $$
@@ -37,7 +37,7 @@ begin
         setting := mesh.await_apply();
     end if;
     -- The ticket is parsed for each event, so it leaves out what only `mesh.finish_request` needs.
-    ticket := admitted.ticket - array['key', 'fingerprint', 'record'];
+    ticket := admitted.ticket - array['key', 'fingerprint', 'keeps_reply', 'record'];
     if sent.route is null then
         ticket := ticket || jsonb_build_object('outer', enclosing);
     else
@@ -109,15 +109,19 @@ comment on function mesh.build_suffix is 'The part of an emitter that names the 
 -- Every request passes through it, alone and in a batch.
 create or replace function mesh.admit_request(service text, sent mesh.sent_request, out ticket jsonb, out answer text) language plpgsql as $$
 declare
-    inherited   jsonb;
-    problem     text;
-    fingerprint bytea;
-    caller      text;
-    claim       record;
-    key         text;
-    digest      text;
-    path        json;
-    recorded    text;
+    malformed       constant text := 'must be 1 to 255 visible ASCII characters';
+    inherited       jsonb;
+    problem         text;
+    request         jsonb;
+    fingerprint     bytea;
+    old_fingerprint bytea;
+    old_caller      text;
+    claim           record;
+    key             text;
+    digest          text;
+    keeps_reply     boolean;
+    path            json;
+    recorded        text;
 begin
     if sent.context <> '{}' then
         select jsonb_object_agg('ce-ctx' || name, value),
@@ -136,18 +140,32 @@ begin
     end if;
 
     if sent.idempotency_key is not null and sent.rerun is null then
-        -- `jsonb` sorts the fields, so neither their order nor the spacing counts.
-        fingerprint := sha256(convert_to(jsonb_build_array(
-            split_part(sent.route, ' ', 1), sent.operation, nullif(sent.path, '{}'), sent.body::jsonb, inherited)::text, 'UTF8'));
-        -- An older library sends no `credentials`, and names no user although it may have one.
-        caller := case when sent.credentials is not null then jsonb_build_array(inherited, sent.user_id)::text end;
-        claim := mesh.claim_scoped_key(sent.operation, sent.idempotency_key, fingerprint, caller, sent.credentials);
-        if claim.answer is not null then
-            answer := claim.answer;
+        key := mesh.parse_idempotency_key(sent.idempotency_key);
+        if key is null then
+            answer := mesh.problem(400, 'bad-request', 'Idempotency-Key ' || malformed, 'Idempotency-Key', malformed);
             return;
         end if;
-        key := claim.key;
-        digest := claim.digest;
+        -- `jsonb` sorts the fields, so neither their order nor the spacing counts.
+        request := jsonb_build_array(split_part(sent.route, ' ', 1), sent.operation, nullif(sent.path, '{}'), sent.body::jsonb);
+        old_fingerprint := sha256(convert_to((request || jsonb_build_array(inherited))::text, 'UTF8'));
+        old_caller := jsonb_build_array(inherited, sent.user_id);
+        -- Only a library of 0.6.0 sends `credentials`.
+        if sent.credentials is null then
+            claim := mesh.claim_idempotency_key(sent.operation, key, sent.user_id, sha256(convert_to(request::text, 'UTF8')),
+                                                old_caller, array[old_fingerprint]);
+            answer := case when claim.outcome <> 'fresh' then mesh.answer_used_key(claim.outcome, claim.stored) end;
+            digest := claim.digest;
+            keeps_reply := claim.keeps_reply;
+            key := 'restored ' || split_part(digest, '.', 1);
+            fingerprint := convert_to(split_part(digest, '.', 2), 'UTF8');
+        else
+            select c.digest, c.answer into digest, answer
+            from mesh.claim_scoped_key(sent.operation, key, old_fingerprint, old_caller, sent.credentials) c;
+            fingerprint := old_fingerprint;
+        end if;
+        if answer is not null then
+            return;
+        end if;
     end if;
 
     if sent.recorded and sent.route is not null and sent.rerun is null then
@@ -162,112 +180,17 @@ begin
         'root', coalesce(mesh.parse_uuid(sent.rerun), mesh.uuid_v7()), 'digest', digest, 'inherited', inherited,
         'traceparent', case when length(sent.traceparent) = 55 and sent.traceparent ~ '^00-[0-9a-f]+-[0-9a-f]+-[0-9a-f][0-9a-f]$'
                             then sent.traceparent end,
-        'key', key, 'fingerprint', encode(fingerprint, 'hex'), 'record', recorded));
+        'key', key, 'fingerprint', encode(fingerprint, 'hex'), 'keeps_reply', keeps_reply, 'record', recorded));
 end
 $$;
 comment on function mesh.admit_request is
     'Claims the key of a request and returns its ticket, or else the answer that it gets without running';
 
--- Takes an `Idempotency-Key` as the runtime does. `answer` is null if the key is new; it is then locked until the transaction ends.
--- `caller` is any text that tells callers apart. Without one, the key is that of all callers, as it is for an older build.
-create or replace function mesh.claim_scoped_key(
-    operation text, header text, fingerprint bytea, caller text, credentials text, out key text, out digest text, out answer text)
-language plpgsql set search_path = pg_catalog, pg_temp as $$
-#variable_conflict use_variable
-declare
-    malformed constant text := 'must be 1 to 255 visible ASCII characters';
-    lock      text;
-    scope     text;
-    restored  text;
-    is_locked boolean;
-    stored    mesh.idempotency;
-begin
-    key := btrim(header, ' ' || chr(9));
-    if starts_with(key, '"') then
-        key := regexp_replace(substring(key from E'^"((?:[^"\\\\]|\\\\["\\\\])*)"$'), E'\\\\(.)', E'\\1', 'g');
-    end if;
-    if (length(key) <= 255 and key collate "C" ~ '^[!-~]+$') is not true then
-        answer := mesh.problem(400, 'bad-request', 'Idempotency-Key ' || malformed, 'Idempotency-Key', malformed);
-        return;
-    end if;
-    lock := concat_ws(chr(31), 'mesh/http', operation, key);
-    scope := mesh.digest(convert_to(lock || chr(31) || caller, 'UTF8'));
-    digest := concat_ws('.', mesh.digest(convert_to(lock, 'UTF8')), mesh.digest(convert_to(lock, 'UTF8') || fingerprint), scope, credentials);
-    -- The shared lock keeps out an older build, which locks the key for all callers.
-    is_locked := case when scope is null then pg_try_advisory_xact_lock(hashtextextended(lock, 0))
-                      else pg_try_advisory_xact_lock_shared(hashtextextended(lock, 0))
-                           and pg_try_advisory_xact_lock(hashtextextended(scope, 0)) end;
-    if not is_locked then
-        answer := mesh.problem(409, 'request-in-progress',
-                               'a request with this Idempotency-Key is still running; its reply can be had by repeating it');
-        return;
-    end if;
-    -- Recovery stores the key of a lost request under its digest. With `in`, a plan from an empty table might read all keys.
-    restored := 'restored ' || split_part(digest, '.', 1);
-    if scope is null then
-        select i.* into stored
-        from (values (key), (restored)) as wanted (spelling),
-             lateral (select * from mesh.idempotency i where i.operation = operation and i.key = wanted.spelling offset 0) as i;
-    else
-        select i.* into stored
-        from (values (key, scope), (key, ''), (restored, scope), (restored, '')) as wanted (spelling, owner),
-             lateral (select * from mesh.idempotency i
-                      where i.operation = operation and i.key = wanted.spelling and i.scope = wanted.owner offset 0) as i;
-    end if;
-    if found then
-        answer := mesh.stored_answer(stored, fingerprint, digest, credentials);
-    elsif mesh.has_one_snapshot() then
-        perform mesh.confirm_new_key(operation, key, scope);
-    end if;
-end
-$$;
-
--- Fails with a serialization failure if a key was stored between the transaction's snapshot and its lock on the key. The next run then
--- gets the stored reply. See `mesh.has_one_snapshot`.
-create or replace function mesh.confirm_new_key(operation text, key text, scope text) returns void language plpgsql
-set search_path = pg_catalog, pg_temp as $$
-#variable_conflict use_variable
-begin
-    insert into mesh.idempotency (operation, key, scope, fingerprint, root_id, status, headers, body)
-    select operation, key, owner, '', gen_random_uuid(), 200, '[]', '' from unnest(array['', coalesce(scope, '')]) as owner
-    on conflict do nothing;
-    raise no_data_found;
-exception when no_data_found then
-    -- The error has taken the rows back, so that no other caller of the key waits for them.
-    return;
-end
-$$;
-
--- The answer to a request whose key is stored: the stored reply if it is the same request, and otherwise a refusal.
-create or replace function mesh.stored_answer(stored mesh.idempotency, fingerprint bytea, digest text, credentials text) returns text
-language plpgsql stable as $$
-declare
-    reused  constant text := 'was used for a request with another path, body or credentials';
-    refusal jsonb;
-    headers jsonb;
-begin
-    if stored.fingerprint not in (fingerprint, convert_to(split_part(digest, '.', 2), 'UTF8'))
-       or stored.scope <> '' and stored.credentials <> credentials then
-        refusal := mesh.problem(422, 'idempotency-key-reused', 'this Idempotency-Key ' || reused, 'Idempotency-Key', reused);
-        -- An older build took its fingerprint with the secrets in it, which a library sends only when it is told so.
-        return refusal || case when stored.scope = '' then jsonb '{"unscoped": true}' else '{}' end;
-    end if;
-    select jsonb_object_agg(pair ->> 0, pair -> 1) into headers from jsonb_array_elements(stored.headers::jsonb) as pair;
-    return '{"replayed":true,"reply":{' || concat_ws(',',
-        '"status":' || stored.status, '"location":' || (headers -> 'location')::text,
-        '"awaiting":' || (headers -> 'mesh-awaited-key')::text, '"body":' || nullif(convert_from(stored.body, 'UTF8'), '')) || '}}';
-end
-$$;
-
--- One part of the header `ce-requestdigest`.
-create or replace function mesh.digest(bytes bytea) returns text language sql immutable strict
-return translate(encode(substr(sha256(bytes), 1, 16), 'base64'), '+/=', '-_');
-
 -- The result of `mesh.claim_request` for a request that is turned down. `field` and `fault` name an invalid header.
 create or replace function mesh.problem(status integer, kind text, detail text, field text default null, fault text default null)
 returns text language sql stable
 return json_strip_nulls(json_build_object('replayed', false, 'reply', json_build_object(
-    'status', status, 'retry_after', case when status in (409, 503) then 1 end,
+    'status', status, 'retry_after', case when status = 503 or kind = 'request-in-progress' then 1 end,
     'body', json_build_object(
         'type', 'urn:mesh:problem:' || kind,
         'title', case status when 400 then 'Bad Request' when 409 then 'Conflict' when 422 then 'Unprocessable Entity'
@@ -292,8 +215,8 @@ end
 $$;
 comment on function mesh.continue_flow is 'Puts the events of the claimed request into the flow that began with this key, or has this id';
 
--- Stores a request's reply under its key, and its record under its first event. A redone request commits only if it has published what
--- the stream holds.
+-- Stores a request's reply under its key, and its record under its first event. Beside a reply that is `encrypted` stands the status 410,
+-- which a repeat gets once `erase` has removed it. A redone request commits only if it has published what the stream holds.
 create or replace function mesh.finish_request(ticket jsonb, reply json, first_event uuid) returns void language plpgsql
 set search_path = pg_catalog, pg_temp as $$
 declare
@@ -322,12 +245,14 @@ begin
         perform mesh.record_silent_request(ticket, (ticket ->> 'flow')::uuid, request ->> 'record');
     end if;
     if request ->> 'key' is not null then
-        insert into mesh.idempotency (operation, key, scope, credentials, fingerprint, root_id, status, headers, body)
+        insert into mesh.idempotency (operation, key, scope, credentials, fingerprint, root_id, status, headers, body, encrypted_reply)
         values (ticket ->> 'subscriber', request ->> 'key',
                 coalesce(split_part(ticket ->> 'digest', '.', 3), ''), split_part(ticket ->> 'digest', '.', 4),
                 decode(request ->> 'fingerprint', 'hex'), (ticket ->> 'root')::uuid,
-                status::smallint, mesh.reply_headers(reply ->> 'location', reply ->> 'awaiting', body),
-                convert_to(coalesce(body, ''), 'UTF8'));
+                case when reply ->> 'encrypted' is null then status::smallint else 410 end,
+                mesh.reply_headers(reply ->> 'location', reply ->> 'awaiting', body),
+                convert_to(coalesce(body, ''), 'UTF8'),
+                case when request -> 'keeps_reply' = 'true' then decode(reply ->> 'encrypted', 'base64') end);
     end if;
 end
 $$;
@@ -347,14 +272,15 @@ begin
     where case when ticket ? 'record' and m.place not in (select e.place from unnest(effects) e where e.action = 'publish')
                then member ->> 'flow' is not null end;
 
-    insert into mesh.idempotency (operation, key, scope, credentials, fingerprint, root_id, status, headers, body)
+    insert into mesh.idempotency (operation, key, scope, credentials, fingerprint, root_id, status, headers, body, encrypted_reply)
     select ticket ->> 'subscriber', ticket ->> 'key', split_part(ticket ->> 'digest', '.', 3), split_part(ticket ->> 'digest', '.', 4),
            decode(ticket ->> 'fingerprint', 'hex'), (ticket ->> 'root')::uuid,
            -- The column refuses the null that a bad status becomes.
-           case when head.status ~ '^[2-5][0-9][0-9]$' then head.status::smallint end,
-           mesh.reply_headers(head.location, head.awaiting, reply.body), convert_to(coalesce(reply.body, ''), 'UTF8')
+           case when head.status ~ '^[2-5][0-9][0-9]$' then case when head.encrypted is null then head.status::smallint else 410 end end,
+           mesh.reply_headers(head.location, head.awaiting, reply.body), convert_to(coalesce(reply.body, ''), 'UTF8'),
+           case when ticket -> 'keeps_reply' = 'true' then decode(head.encrypted, 'base64') end
     from unnest(tickets, members) as _ (ticket, member),
-         json_to_record(member -> 'reply') as head (status text, location text, awaiting text),
+         json_to_record(member -> 'reply') as head (status text, location text, awaiting text, encrypted text),
          cast(member #> '{reply,body}' as text) as reply (body)
     where ticket ? 'key' and member is not null;
 end
@@ -400,9 +326,3 @@ begin
     on conflict do nothing;
 end
 $$;
-
-create or replace function mesh.claim_key(operation text, header text, fingerprint bytea, out key text, out digest text, out answer text)
-language sql set search_path = pg_catalog, pg_temp as $$
-    select * from mesh.claim_scoped_key(operation, header, fingerprint, null, null)
-$$;
-comment on function mesh.claim_key is 'Unused, except by a request that is running during the upgrade from 0.5.0';

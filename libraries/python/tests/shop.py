@@ -57,9 +57,10 @@ async def send(
     app: Any, route: str, body: Any = b"", headers: Mapping[str, str] | None = None, peer: str = "127.0.0.1"
 ) -> Answer:
     """Sends one request to an ASGI application."""
-    method, path = route.split(" ")
+    method, url = route.split(" ")
+    path, _, query = url.partition("?")
     lines = {"host": "127.0.0.1", "content-type": "application/json", **(headers or {})}
-    scope = {"type": "http", "method": method, "path": path, "raw_path": path.encode(), "query_string": b""}
+    scope = {"type": "http", "method": method, "path": path, "raw_path": path.encode(), "query_string": query.encode()}
     connection = {"client": (peer, 1), "headers": [(name.encode(), it.encode()) for name, it in lines.items()]}
     incoming: asyncio.Queue[Any] = asyncio.Queue()
     outgoing: list[Any] = []

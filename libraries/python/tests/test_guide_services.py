@@ -1,7 +1,7 @@
 """The code of `docs/guides/requests.md` and `docs/guides/calls-and-time.md`: a service that takes a trip's payment."""
 
 from datetime import datetime, timedelta
-from uuid import UUID
+from uuid import UUID, uuid4
 
 import pytest
 from pydantic import BaseModel, Field
@@ -204,7 +204,7 @@ def test_a_card_over_its_limit_is_declined(bed: Bed) -> None:
 
 def test_a_tenant_waits_for_its_payment_which_ends_the_deadline(bed: Bed) -> None:
     trip_id = UUID(int=2)
-    body, headers = {"trip_id": trip_id, "cents": 900}, {"x-tenant": "acme", "idempotency-key": "k"}
+    body, headers = {"trip_id": trip_id, "cents": 900}, {"x-tenant": "acme", "idempotency-key": str(uuid4())}
     assert bed.request("POST /payments", body, headers=headers).body == "pending"
     assert bed.request("POST /webhooks/paid", {"trip_id": trip_id}).continued_flow == str(trip_id)
     assert bed.request("POST /payments", body, headers=headers | {"prefer": "wait=60"}).body == "paid"

@@ -15,6 +15,7 @@ from django.http import Http404
 from django.test import override_settings
 from django.views.decorators.csrf import csrf_exempt
 from fastapi import Depends, FastAPI, Header, HTTPException, Request
+from psycopg.errors import QueryCanceled
 from pydantic import BaseModel, Field, Secret, SecretStr
 
 from sagamesh import DeclarationError, Personal, Problem, Reply, Service
@@ -27,6 +28,8 @@ from sagamesh.flask import mount as mount_into_flask
 from sagamesh.psycopg import Psycopg, Tx
 from sagamesh.testing import Bed, StartBed
 from shop import Answer, Expired, Ordered, Stocked, committed, delivery, post, send
+
+KEY = "8e03978e-40d5-43dd-bc93-6894a57f9324"
 
 
 class Size(BaseModel):
@@ -66,7 +69,7 @@ def order(app: Any, name: str, count: int = 0, **headers: str) -> Answer:
 def test_a_repeated_request_gets_the_first_reply_and_another_body_is_refused(start_bed: StartBed) -> None:
     bed = start_bed(shop())
     first, again, other = (
-        bed.request("POST /items/pen", {"size": {"count": count}}, headers={"Idempotency-Key": "k"})
+        bed.request("POST /items/pen", {"size": {"count": count}}, headers={"Idempotency-Key": KEY})
         for count in (1, 1, 2)
     )
     assert (first.status, first.headers["location"], first.published) == (201, "/items/pen", [Ordered(name="pen")])
@@ -88,10 +91,10 @@ class Account(BaseModel):
 ACCOUNT = b'{"password": "hush-1", "doors": [{"doorCode": "hush-2"}], "answer": "hush-3", "price": 1.10}'
 
 
-def accounts() -> Service[Any]:
+def accounts(user: Any = lambda request: request.headers.get("login")) -> Service[Any]:
     service = Service("shop", Psycopg())
 
-    @service.operation("POST /accounts/{name}/{code}", secret=["answer"], batch=8)
+    @service.operation("POST /accounts/{name}/{code}", secret=["answer"], user=user, batch=8)
     def sign_up(tx: Tx[Ordered], name: str, code: Secret[int], account: Account) -> dict[str, Any]:
         assert (code.get_secret_value(), account.password[:4]) == (4711004711, "hush")
         tx.publish(Ordered(name=name))
@@ -100,71 +103,74 @@ def accounts() -> Service[Any]:
     return service
 
 
-async def sign_up(app: Any, name: str = "ann", body: bytes = ACCOUNT, **headers: str) -> Answer:
-    return await send(app, f"POST /accounts/{name}/4711004711", body, {"idempotency-key": name, **headers})
+async def sign_up(app: Any, key: str, name: str = "ann", body: bytes = ACCOUNT, **headers: str) -> Answer:
+    return await send(app, f"POST /accounts/{name}/4711004711", body, {"idempotency-key": key, **headers})
 
 
 def test_a_key_belongs_to_its_caller_and_no_secret_is_stored(start_bed: StartBed) -> None:
-    def authenticate(request: Request, login: Annotated[str | None, Header()] = None) -> None:
-        request.state.user = login and {"id": login}
+    def authenticate(request: Request, authorization: Annotated[str | None, Header()] = None) -> None:
+        request.state.user = {"id": authorization}
 
-    def status(body: bytes = ACCOUNT, **headers: str) -> tuple[int, bool]:
-        answer = asyncio.run(sign_up(app, "ann", body, **headers))
+    def status(key: str, body: bytes = ACCOUNT, **headers: str) -> tuple[int, bool]:
+        answer = asyncio.run(sign_up(app, key, "ann", body, **headers))
         return answer.status, "idempotency-replayed" in answer.headers
 
     async def burst() -> list[Answer]:
-        return await asyncio.gather(*(sign_up(app, "vault", login=f"user-{n}") for n in range(6)))
+        return await asyncio.gather(*(sign_up(app, "k", "vault", login=f"user-{n}") for n in range(6)))
 
     bed, app = start_bed(service := accounts()), FastAPI()
     mount(app, service, dependencies=[Depends(authenticate)])
-    done, repeated, refused = (200, False), (200, True), (422, False)
-    assert [status(authorization=it) for it in ("hush-5", "hush-5", "hush-6")] == [done, repeated, refused]
-    assert status(ACCOUNT.replace(b"hush-1", b"hush-7"), authorization="hush-5") == refused
-    assert [status(login="ada", cookie=it) for it in ("a=1", "a=2")] == [done, repeated]
-    assert [it.json for it in asyncio.run(burst())] == [{"api_key": "hush-4"}] * 6
-    assert [it.status for it in asyncio.run(burst())] == [409] * 6
-    assert committed(bed) == (0, 0, 8)
-    stored = str(
-        bed.sql("select request from mesh.request union all select encode(body, 'escape') from mesh.idempotency")
-    )
-    assert ("hush" in stored, "4711004711" in stored, '"price":1.10' in stored) == (False, False, True), stored
+    done, repeated, reused, withheld = (200, False), (200, True), (422, False), (409, False)
+    assert [status(KEY, authorization=it) for it in ("hush-5", "hush-6")] == [done, repeated]
+    assert status(KEY, ACCOUNT.replace(b"hush-1", b"hush-7")) == reused
+    assert [status("unnamed", authorization="hush-5") for _ in range(2)] == [done, withheld]
+    assert [status("k", login="ada", cookie=it) for it in ("a=1", "a=2")] == [done, repeated]
+    for _ in range(2):
+        assert [it.json for it in asyncio.run(burst())] == [{"api_key": "hush-4"}] * 6
+    assert committed(bed) == (0, 0, 9)
+    replies = "select concat(key, encode(body || encrypted_reply, 'escape')) from mesh.idempotency"
+    stored = str(bed.sql(f"select request from mesh.request union all {replies}"))
+    assert [it in stored for it in ("hush", "4711004711", KEY, '"price":1.10')] == [False, False, False, True], stored
 
 
-def test_a_key_holds_between_this_library_and_one_that_names_no_caller(start_bed: StartBed) -> None:
-    def claim_as_before(name: str) -> str:
-        fields = {"operation": "sign-up", "route": "POST /accounts/{name}/{code}", "idempotency_key": name}
-        request = dumps_with_raw({**fields, "path": {"name": name, "code": "4711004711"}}, "body", ACCOUNT.decode())
-        return f"select mesh.claim_request('{request}')"
+def test_neither_this_library_nor_the_previous_one_repeats_the_effect_of_the_others_key(start_bed: StartBed) -> None:
+    def as_before(key: str) -> str:
+        fields = {"operation": "sign-up", "route": "POST /accounts/{name}/{code}", "idempotency_key": key}
+        fields |= {"user_id": "ada", "credentials": ""}
+        request = dumps_with_raw({**fields, "path": {"name": "ann", "code": "4711004711"}}, "body", ACCOUNT.decode())
+        work = '{"effects": [[]], "reply": {"status": 201}}'
+        return f"select mesh.claim_request('{request}'); select mesh.apply('{work}')"
 
     bed, app = start_bed(service := accounts()), application(service)
-    bed.sql(claim_as_before("old") + """; select mesh.apply('{"effects": [[]], "reply": {"status": 201}}')""")
-    assert asyncio.run(sign_up(app, "old", authorization="hush-5")).status == 201
-    assert asyncio.run(sign_up(app, "old", ACCOUNT.replace(b"hush-1", b"hush-7"))).status == 422
-    assert asyncio.run(sign_up(app, "new", authorization="hush-5")).status == 200
-    assert "seed" not in bed.sql(claim_as_before("new"))[0][0]
+    bed.sql(as_before("old"))
+    assert [asyncio.run(sign_up(app, "old", login=it)).status for it in ("ada", "acme/ada")] == [201, 409]
+    assert asyncio.run(sign_up(app, "old", body=ACCOUNT.replace(b"hush-1", b"hush-7"), login="ada")).status == 422
+    assert asyncio.run(sign_up(app, "new", login="acme/ada")).status == 200
+    with pytest.raises(QueryCanceled, match="a newer build has done"):
+        bed.sql(as_before("new"))
 
 
-def test_flask_and_django_name_their_users(start_bed: StartBed, django_shop: tuple[Any, Bed, list[Any]]) -> None:
-    def log_in(view: Any) -> Any:
-        async def logged_in(request: Any, **path: str) -> Any:
-            request.user = SimpleNamespace(pk=request.headers["login"], is_authenticated=True)
-            return await view(request, **path)
-
-        return logged_in
+def test_each_mount_tells_requests_apart_by_their_query(
+    start_bed: StartBed, django_shop: tuple[Any, Bed, list[Any]]
+) -> None:
+    def statuses(app: Any) -> list[int]:
+        body, headers = {"size": {"count": 0}}, {"idempotency-key": KEY}
+        return [asyncio.run(send(app, f"POST /items/pen?v={it}", body, headers)).status for it in (1, 1, 2)]
 
     service, _, patterns = django_shop
-    patterns += urls(service, decorators=[csrf_exempt, log_in])
-    logins = ("ada", "bob", "ada")
-    answers = [order(get_asgi_application(), "pen", login=it, idempotency_key="k") for it in logins]
-    assert [(it.status, "idempotency-replayed" in it.headers) for it in answers] == [(204, False)] * 2 + [(204, True)]
+    patterns += urls(service, decorators=[csrf_exempt])
+    assert statuses(get_asgi_application()) == [204, 204, 422]
+    start_bed(service := shop())
+    assert statuses(application(service)) == [201, 201, 422]
 
-    start_bed(service := accounts())
+    start_bed(service := accounts(user=lambda _: flask.g.user))
     app = flask.Flask("shop")
     app.before_request(lambda: setattr(flask.g, "user", flask.request.headers["login"]))
     mount_into_flask(app, service)
     post_as = partial(app.test_client().post, "/accounts/ann/4711004711", data=ACCOUNT, content_type="application/json")
-    ada, bob, again = (post_as(headers={"login": it, "idempotency-key": "k"}).json for it in logins)
+    ada, bob, again = (post_as(headers={"login": it, "idempotency-key": "k"}).json for it in ("ada", "bob", "ada"))
     assert ada == again != bob
+    assert post_as(headers={"login": "ada", "idempotency-key": "k"}, query_string="v=2").status_code == 422
 
 
 def test_a_refused_or_failed_request_changes_nothing(start_bed: StartBed) -> None:

@@ -2,6 +2,7 @@
 
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
+from uuid import uuid4
 
 import psycopg
 import pytest
@@ -54,8 +55,9 @@ def test_values_stay_exact_and_a_failed_apply_is_no_lost_commit(start_bed: Start
     assert "may have been done" in post(service, "/orders", {"name": "commit"}, bed).text
     keyed = post(service, "/orders", {"name": "commit"}, bed, headers={"idempotency-key": "lost"})
     assert (keyed.status, keyed.json["type"]) == (503, "urn:mesh:problem:outcome-unknown")
+    key = str(uuid4())
     for replayed in (None, "true"):
-        answer = post(service, "/orders", {"name": "fine"}, bed, headers={"idempotency-key": "a"})
+        answer = post(service, "/orders", {"name": "fine"}, bed, headers={"idempotency-key": key})
         assert (answer.json, answer.headers.get("idempotency-replayed")) == ({"text": TEXT}, replayed)
 
     with psycopg.connect(bed.url) as db:

@@ -14,8 +14,8 @@ from urllib.parse import unquote
 import psycopg
 import pytest
 
-from sagamesh._credentials import digest
 from sagamesh._durations import duration_of
+from sagamesh._encryption import ReplyCipher
 from sagamesh._failures import is_busy
 from sagamesh._flows import describe_flow
 from sagamesh._plain import why_not_plain
@@ -131,9 +131,9 @@ def test_the_names_of_secrets_and_the_replies_that_hold_one() -> None:
         assert Secrets().is_in(body) == has_secret, body
 
 
-@each_case("secret-cases.json", "credentials")
-def test_the_digests_of_credentials(case: Case) -> None:
-    assert digest("salt", case["headers"], case["secrets"]) == case["digest"]
+@each_case("secret-cases.json", "encrypted")
+def test_only_the_same_request_decrypts_a_reply(case: Case) -> None:
+    assert ReplyCipher("pay", case["key"], case["query"], case["secrets"]).decrypt(case["encrypted"]) == case["reply"]
 
 
 @each_case("sharing-cases.json", "cases")

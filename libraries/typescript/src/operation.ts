@@ -8,13 +8,14 @@ import type { z } from "zod";
 import { call, Rollback, TIMEOUT_MS, transact, transactInTime, type Database, type Work } from "./database.ts";
 import type { Duration } from "./duration.ts";
 import type { Context, Effect, Emitter } from "./effects.ts";
+import { decryptReply, encryptReply } from "./encryption.ts";
 import type { AnyEvent } from "./event.ts";
 import { isConflict, LostCommit, serverError } from "./failure.ts";
 import { recordingRows } from "./found-rows.ts";
 import type { Hint } from "./hint.ts";
 import { toReply, type ReplyData } from "./reply.ts";
 import type { Pattern } from "./route.ts";
-import { replyToStore, type Secrets } from "./secrets.ts";
+import type { Secrets } from "./secrets.ts";
 import type { PublishOptions } from "./subscriber.ts";
 import { runHandler, runHook, type Claim } from "./tx.ts";
 
@@ -36,15 +37,11 @@ export interface OperationOptions<Db, Declared extends AnyEvent, Path> extends P
   name?: string;
   /** Checks and converts the parameters of the path. A request that fails it gets 400. */
   path?: z.ZodType<Path>;
-  /**
-   * Takes the flow's context from the request. Throw a `Problem` to refuse it. Each context has `Idempotency-Key`s of
-   * its own, so leave out values that change with each retry.
-   */
+  /** Takes the flow's context from the request. Throw a `Problem` to refuse it. */
   context?: (request: RequestHead) => Context | Promise<Context>;
   /**
-   * Returns the id of the request's user, if it has one. Each user has `Idempotency-Key`s of their own, and may repeat
-   * a request with renewed credentials. The default is the user whom your authentication has left in `request.user` or
-   * `request.auth`. Without a user, a repeated key must come with the same credentials, or it gets 422.
+   * Names the request's caller, such as its tenant and user together. Callers with different names never share an
+   * `Idempotency-Key`. A caller without a name gets the reply to a repeated request only if its key is a random UUID.
    */
   user?: (request: RequestHead) => UserId | Promise<UserId>;
   /**
@@ -63,12 +60,12 @@ export interface OperationOptions<Db, Declared extends AnyEvent, Path> extends P
   recorded?: boolean;
   /**
    * The fields that get pseudonyms in a capture, besides those that are marked with `personal()`. List a field of the
-   * request or the reply here to store it although it is named like a secret.
+   * request here to store it although it is named like a secret.
    */
   personal?: readonly string[];
   /**
    * The fields and the path's parameters that are never stored, besides those that are named like a password or a
-   * token. A reply with a secret is not stored, so a repeated request gets 409.
+   * token.
    */
   secret?: readonly string[];
   /**
@@ -110,8 +107,6 @@ export interface Submission {
   traceparent?: string;
   idempotency_key?: string;
   user_id?: string;
-  /** The digest of its secrets, and of its credentials unless it has a user. It comes with a key. */
-  credentials?: string;
   rerun?: string;
 }
 
@@ -121,7 +116,8 @@ export interface Accepted<Db> {
   readonly hint: Hint;
   readonly operation: Operation<Db>;
   readonly context: Context;
-  readonly hasKey: boolean;
+  /** Encrypts its reply, if it has an `Idempotency-Key`. */
+  readonly replyKey: Buffer | undefined;
   /** The argument of `mesh.claim_request`, without the request's secrets. */
   readonly claim: string;
   /** The argument for a key that an older build has stored, with a fingerprint of the secrets too. */
@@ -138,7 +134,10 @@ export interface Executed {
 }
 
 /** The result of `mesh.claim_request`. */
-type Claimed = { seed: string } | (Executed & { unscoped?: true });
+type Claimed = { seed: string } | (Executed & { unscoped?: true; encrypted?: string });
+
+/** A reply as `mesh.apply` takes it. */
+export type StoredReply = Pick<ReplyData, "status"> & { encrypted?: string };
 
 const RUNS_MAX = 3;
 /** The pause before another run, before jitter. */
@@ -154,13 +153,14 @@ export function lostRace(error: unknown): "unique key" | "serialization" | undef
 /** Runs the handler of a claimed request. `stored` is the reply for a repeated one. */
 export async function handleRequest<Db>(
   claim: Claim<Db>,
-  { operation, context, input, claim: submitted }: Accepted<Db>,
-): Promise<{ effects: Effect[]; reply: ReplyData; stored: ReplyData; flow: string | undefined }> {
+  { operation, context, input, replyKey, claim: submitted }: Accepted<Db>,
+): Promise<{ effects: Effect[]; reply: ReplyData; stored: StoredReply; flow: string | undefined }> {
   const [{ handle }, { body, path }] = [operation, input()];
   const run = () => runHandler(claim, operation, context, (tx) => handle(tx as never, body as never, path as never));
   const { result, effects, flow } = await recordingRows(claim, operation, () => recordedInput(submitted), run);
   const reply = toReply(result);
-  return { effects, reply, stored: replyToStore(operation.secrets(), reply), flow };
+  const stored = { status: reply.status, encrypted: replyKey && encryptReply(replyKey, reply) };
+  return { effects, reply, stored, flow };
 }
 
 /** The path and the body in the argument of `mesh.claim_request`, unless the request is not recorded. */
@@ -178,7 +178,10 @@ export async function execute<Db>(request: Accepted<Db>, lost?: LostCommit): Pro
     if ("unscoped" in claim && request.unscopedClaim) {
       claim = await call<Db, Claimed>(database, db, "claim_request", request.unscopedClaim);
     }
-    if ("reply" in claim) return new Rollback(claim);
+    if ("reply" in claim) {
+      const first = claim.encrypted && request.replyKey && decryptReply(request.replyKey, claim.encrypted);
+      return new Rollback(first ? { reply: first, replayed: true } : claim);
+    }
     // The key is free, so no earlier run has committed.
     lost = undefined;
     const startedAt = performance.now();
@@ -197,7 +200,7 @@ export async function execute<Db>(request: Accepted<Db>, lost?: LostCommit): Pro
       return executed;
     } catch (error) {
       // With a key, another run finds out whether a commit without an answer has succeeded.
-      const canRerun = error instanceof LostCommit ? request.hasKey : lostRace(error);
+      const canRerun = error instanceof LostCommit ? request.replyKey : lostRace(error);
       if (error instanceof LostCommit) lost = error;
       if (!canRerun || runs === RUNS_MAX) throw lost ?? error;
     }

@@ -53,7 +53,7 @@ export function holdsSecret(secrets: Secrets, value: unknown, isInSecret = false
   return Object.entries(value).some(([name, it]) => holdsSecret(secrets, it, isInSecret || isSecret(secrets, name)));
 }
 
-/** A reply with a secret is sent only once. A repeated request is told so, and can still wait for the outcome. */
+/** Recovery cannot encrypt a reply, so it drops one with a secret. A repeat is told so, and can wait for the outcome. */
 export function replyToStore(secrets: Secrets, reply: ReplyData): ReplyData {
   if (!holdsSecret(secrets, reply.body)) return reply;
   const problem = Problem.conflict("the request was done, and its reply was not stored because it held a secret");

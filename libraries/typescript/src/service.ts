@@ -98,9 +98,9 @@ export class Service<Db> {
   }
 
   /**
-   * Handles an HTTP request in one transaction. A request that is repeated with its `Idempotency-Key` gets the first
-   * response, and has no second effect. Requests are recorded without their secrets, so that `meshctl replay` and
-   * `explore` can run them.
+   * Handles an HTTP request in one transaction. A request that is repeated with its `Idempotency-Key` has no second
+   * effect, and gets the first response: see the option `user`. Requests are recorded without their secrets, so that
+   * `meshctl replay` and `explore` can run them.
    *
    * The route is like `"POST /trips/{id}/cancel"`, and its parameters are the handler's third argument. For a request
    * without a body, pass `z.undefined()` as `body`.

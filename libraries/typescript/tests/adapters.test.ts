@@ -455,7 +455,8 @@ await test("values stay exact, and a failed apply is told from a lost commit", a
     assert.match((await send(service, "POST /notes", { id: "apply" })).body.detail, /does not answer/);
     assert.match((await send(service, "POST /notes", { id: "commit" })).body.detail, /may have been done/);
     // The second round gets the reply that the first has stored.
-    assert.deepEqual((await send(service, "POST /notes", { id: "fine" }, { "idempotency-key": "a" })).body, { text });
+    const key = { "idempotency-key": "8e03978e-40d5-43dd-bc93-6894a57f9324" };
+    assert.deepEqual((await send(service, "POST /notes", { id: "fine" }, key)).body, { text });
     await db.close();
   }
   await direct.query("drop function die cascade");

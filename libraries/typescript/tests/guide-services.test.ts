@@ -158,7 +158,7 @@ await test("the guides' service", async (t) => {
   await t.test("lets a tenant wait for its payment, which ends the deadline", async () => {
     const trip_id = randomUUID();
     const body = { trip_id, cents: 900 };
-    const headers = { "x-tenant": "acme", "idempotency-key": "k" };
+    const headers = { "x-tenant": "acme", "idempotency-key": crypto.randomUUID() };
     assert.equal((await bed.request("POST /payments", body, headers)).body, "pending");
     assert.equal((await bed.request("POST /webhooks/paid", { trip_id })).continuedFlow, trip_id);
     assert.equal((await bed.request("POST /payments", body, { ...headers, prefer: "wait=60" })).body, "paid");

@@ -52,6 +52,7 @@ export async function send<Db>(
 ) {
   const [method = "", url = ""] = line.split(" ");
   const message = {
+    url,
     headers: { "content-type": "application/json", ...headers },
     socket: { remoteAddress: "127.0.0.1" },
   };

@@ -3,7 +3,7 @@ import { test } from "node:test";
 
 import { z } from "zod";
 
-import { userIdOf } from "../src/http/credentials.ts";
+import { decryptReply, deriveReplyKey } from "../src/encryption.ts";
 import { event, personal, Problem, Reply, type RequestHead } from "../src/index.ts";
 import type { Submission } from "../src/operation.ts";
 import { postgresError, recorded, send } from "./harness.ts";
@@ -34,17 +34,19 @@ await test("a request is claimed as it came, and its reply is stored with its ef
     body: { id: "k", more: 1 },
     context: { tenant: "a/b" },
     idempotency_key: '"i"',
-    credentials: "",
     traceparent: TRACE,
   };
+  const { encrypted } = (log[1] as { apply: { reply: { encrypted: string } } }).apply.reply;
+  const stored = decryptReply(await deriveReplyKey("place", "i", "x=1", []), encrypted);
+  assert.deepEqual(stored, { status: 201, location: "/orders/k", body: { shop: "a/b" } });
   assert.deepEqual(log, [
     { claim_request: { operation: "place", route: "PUT /shops/{shop}", recorded: true, ...request } },
-    { apply: { effects: [[effect]], reply: { status: 201, location: "/orders/k", body: { shop: "a/b" } } } },
+    { apply: { effects: [[effect]], reply: { status: 201, encrypted } } },
     "commit",
   ]);
 });
 
-await test("a claim names its user or has a digest of its credentials, and nothing has a secret", async () => {
+await test("only the option `user` names a caller, and nothing has a secret", async () => {
   const { service, log } = recorded();
   const user = ({ headers }: RequestHead) => headers.login?.toString();
   const Account = z.object({ password: personal(z.string()), card_token: personal(z.string()), code: z.int() });
@@ -67,11 +69,8 @@ await test("a claim names its user or has a digest of its credentials, and nothi
     claims.map((claim) => claim.user_id),
     [undefined, undefined, "ada", "ada"],
   );
-  assert.equal(new Set(claims.map((claim) => claim.credentials)).size, 3);
   assert.deepEqual(claims[0]?.body, { password: "redacted", card_token: "kept", code: "redacted" });
   assert.doesNotMatch(JSON.stringify(log), /hush|4711004711/);
-  const requests = [{ user: { id: 7 } }, { auth: { sub: "ada" } }, { user: { name: "Ada" } }, { user: false }];
-  assert.deepEqual(requests.map(userIdOf), ["7", "ada", undefined, undefined]);
 });
 
 await test("a bad request gets a problem that says what and where, and begins no transaction", async () => {

@@ -14,9 +14,9 @@ import { terminate, transactionName } from "../src/connection/backends.ts";
 import type { Pool } from "../src/connection/driver.ts";
 import { isFull } from "../src/connection/outside.ts";
 import { savepointStatements } from "../src/connection/savepoints.ts";
+import { decryptReply, deriveReplyKey } from "../src/encryption.ts";
 import { event } from "../src/event.ts";
 import { describeFlow } from "../src/flow.ts";
-import { digest } from "../src/http/credentials.ts";
 import { encodeRecord } from "../src/http/record.ts";
 import { forLog, withoutSecrets } from "../src/redaction.ts";
 import { choices, variants, type Schema } from "../src/samples.ts";
@@ -57,7 +57,7 @@ interface Files {
   "secret-cases.json": {
     names: [string, string][];
     replies: [unknown, boolean][];
-    credentials: { name: string; headers: Record<string, string>; secrets: [string, string][]; digest: string }[];
+    encrypted: { name: string; key: string; query: string; secrets: [string, string][]; encrypted: string; reply: unknown }[];
   };
   "sharing-cases.json": { cases: { name: string; most: number; calls: Call[] }[] };
   "silence-cases.json": {
@@ -160,14 +160,17 @@ await test("the record of a request", async () => {
   }
 });
 
-await test("secrets and credentials", async () => {
-  const { names, replies, credentials } = read("secret-cases.json");
+await test("secrets and encrypted replies", async () => {
+  const { names, replies, encrypted } = read("secret-cases.json");
   for (const [name, when] of names) {
     const found = [isSecret({}, name), isSecret({ personal: [name] }, name)];
     assert.deepEqual(found, [when !== "never", when === "always"], name);
   }
   for (const [body, hasSecret] of replies) assert.equal(holdsSecret({}, body), hasSecret, JSON.stringify(body));
-  for (const it of credentials) assert.equal(await digest("salt", it.headers, it.secrets), it.digest, it.name);
+  for (const stored of encrypted) {
+    const key = await deriveReplyKey("pay", stored.key, stored.query, stored.secrets);
+    assert.deepEqual(decryptReply(key, stored.encrypted) ?? null, stored.reply, stored.name);
+  }
 });
 
 function sampleOf(ending: Ending, size: number): Sample {

@@ -30,7 +30,7 @@ pub(crate) struct PlaceOrder {
     /// The currency, as an ISO 4217 code
     #[arg(long, value_name = "CODE", default_value = demo_data::CURRENCY)]
     currency: String,
-    /// Repeating the command with the same key places no second order [default: a new key]
+    /// A random UUID. Repeating the command with the same key places no second order [default: a new key]
     #[arg(long, value_name = "KEY")]
     idempotency_key: Option<String>,
     /// Wait until the order is confirmed or cancelled; exits 1 unless it is confirmed

@@ -246,7 +246,7 @@ pub(super) async fn only_signed_requests_are_served(replica: &Replica) {
 
 pub(super) async fn a_kill_at_any_step_has_one_effect(probe: &Probe, replica: &mut Replica) {
     let pause = Pause::begin(probe).await;
-    let key = [("idempotency-key", "killed")];
+    let key = [("idempotency-key", "1c0ffee0-40d5-43dd-bc93-6894a57f9324")];
     let keys = ["killed@write", "killed@publish", "killed@commit", "killed@request"];
     for id in &keys[..3] {
         replica.expect(202, "/work", &[], work(id, "ok")).await;

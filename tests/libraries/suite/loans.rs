@@ -1,5 +1,7 @@
 //! The probe's loans, whose call records its result and whose steps run SQL.
 
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+
 use rig::execute;
 use serde_json::json;
 
@@ -8,9 +10,11 @@ use super::probe::{Answer, Probe, Replica};
 const OFFERED: &str = "loan offer score | loan_asked loan_scored";
 const GRANTED: &str = "loan offer score signed | loan_asked loan_scored loan_granted";
 
-/// Asks for a loan under an `Idempotency-Key`.
+/// Asks for a loan under an `Idempotency-Key`, which is the same for the same loan and has the form of a random UUID.
 pub(crate) async fn ask(replica: &Replica, id: &str, how: &str) -> Answer {
-    replica.expect(202, "/loans", &[("idempotency-key", id)], json!({ "id": id, "how": how })).await
+    let hash = BuildHasherDefault::<DefaultHasher>::new().hash_one(id);
+    let key = uuid::Builder::from_random_bytes(u128::from(hash).to_be_bytes()).into_uuid().to_string();
+    replica.expect(202, "/loans", &[("idempotency-key", &key)], json!({ "id": id, "how": how })).await
 }
 
 pub(crate) async fn until_offered(probe: &Probe, id: &str) {

@@ -80,7 +80,8 @@ async fn a_cut_reply_has_one_effect(probe: &Probe, replica: &Replica) {
         probe.until_stored(key, DONE_ONCE).await;
     }
     // With a key, a second run finds out that the commit has succeeded. Without one, only the client can.
-    for (key, headers) in [("keyed@request", &[("idempotency-key", "torn")][..]), ("torn@request", &[])] {
+    let keyed = [("idempotency-key", "2c0ffee0-40d5-43dd-bc93-6894a57f9324")];
+    for (key, headers) in [("keyed@request", &keyed[..]), ("torn@request", &[])] {
         let pause = Pause::begin(probe).await;
         let (answer, ()) = tokio::join!(replica.try_post("/work", headers, work(key, "ok")), cut_reply(probe, pause));
         let answer = answer.unwrap();

@@ -40,8 +40,11 @@ pub(super) async fn a_failed_request_leaves_nothing(probe: &Probe, replica: &Rep
     probe.until_stored("retried", DONE_ONCE).await;
 }
 
+/// A random UUID, so that a repeated request gets its reply.
+const ONCE: &str = "8e03978e-40d5-43dd-bc93-6894a57f9324";
+
 pub(crate) async fn one_idempotency_key_has_one_effect(probe: &Probe, replica: &Replica) {
-    let key = ("idempotency-key", "once");
+    let key = ("idempotency-key", ONCE);
     let body = || work("once", "ok");
     let headers = [key];
     let racing = join_all((0..4).map(|_| replica.try_post("/work", &headers, body()))).await;
@@ -64,13 +67,23 @@ pub(crate) async fn one_idempotency_key_has_one_effect(probe: &Probe, replica: &
 
 /// Follows [`one_idempotency_key_has_one_effect`], whose key it uses.
 pub(super) async fn a_key_belongs_to_its_caller_and_no_secret_is_stored(probe: &Probe, replica: &Replica) {
-    let key = ("idempotency-key", "once");
-    replica.expect(422, "/work", &[key, ("authorization", "Bearer another")], work("once", "ok")).await;
-    replica.expect(202, "/work", &[key, ("x-tenant", "other")], work("of-another-tenant", "ok")).await;
-    probe.until_stored("of-another-tenant", DONE_ONCE).await;
+    let key = ("idempotency-key", ONCE);
+    let changed = [key, ("authorization", "Bearer renewed"), ("cookie", "analytics=2"), ("x-tenant", "other")];
+    let repeated = replica.expect(202, "/work", &changed, work("once", "ok")).await;
+    assert_eq!(repeated.header("idempotency-replayed"), "true");
+    replica.expect(422, "/work?draft=1", &[key], work("once", "ok")).await;
+    probe.assert_stored("once", DONE_ONCE).await;
+
+    let guessable = [("idempotency-key", "invoices-2027-01")];
+    replica.expect(202, "/work", &guessable, work("guessable", "ok")).await;
+    let withheld = replica.expect(409, "/work", &guessable, work("guessable", "ok")).await;
+    assert_eq!(withheld.body["type"], "urn:mesh:problem:reply-withheld");
+    probe.until_stored("guessable", DONE_ONCE).await;
+
+    let key = uuid::Uuid::new_v4().to_string();
     let with_secret = |password| json!({ "id": "with-secret", "how": "ok", "password": password });
     for (status, password) in [(202, "hush"), (202, "hush"), (422, "hush!")] {
-        replica.expect(status, "/work", &[("idempotency-key", "secret")], with_secret(password)).await;
+        replica.expect(status, "/work", &[("idempotency-key", &key)], with_secret(password)).await;
     }
     probe.until_stored("with-secret", DONE_ONCE).await;
     assert_eq!(probe.value("select count(*) from mesh.request where request ~ 'hush'").await, "0");

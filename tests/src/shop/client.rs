@@ -176,9 +176,9 @@ impl Shop {
         Ok(own.filter_map(|(_, value)| value.parse::<u64>().ok()).sum())
     }
 
-    /// Returns an idempotency key that is unique within this shop.
+    /// Returns an idempotency key that is unique within this shop. It has the form of a random UUID, so a repeat gets its reply.
     #[must_use]
     pub fn next_key(&self) -> String {
-        format!("e2e-{}", self.next_number())
+        format!("00000000-0000-4000-8000-{:012}", self.next_number())
     }
 }

@@ -30,7 +30,7 @@ pub(super) async fn run(shell: &Shell, page: &Page) -> anyhow::Result<()> {
     // The client repeats a request under its key until it has an answer, and then prints a line.
     let load = shell.start(&format!(
         "until [ -e stop ]; do
-          key=$(openssl rand -hex 16)
+          key=$(cat /proc/sys/kernel/random/uuid)
           until {REQUEST_TRIP} --max-time 2 -H \"Idempotency-Key: $key\" > /dev/null; do sleep 0.2; done
           echo; sleep 0.4
         done"

@@ -8,7 +8,7 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::Problem;
-use super::idempotency::Claim;
+use super::idempotency::{Claim, NewKey};
 use super::operation::Operation;
 use super::reply::Rendered;
 use crate::Tx;
@@ -32,8 +32,8 @@ pub(super) struct Call<O: Operation> {
 impl<O: Operation> Call<O> {
     /// Runs the operation. Panics are caught here, not at the task, so that the rollback frees the key before the response is
     /// sent.
-    pub(super) async fn execute(&self, operation: &O, tx: &mut Tx) -> Result<Rendered, Problem> {
-        tx.repeat.request_digest = self.claim.as_ref().map(Claim::digest);
+    pub(super) async fn execute(&self, operation: &O, tx: &mut Tx, key: Option<&NewKey>) -> Result<Rendered, Problem> {
+        tx.repeat.request_digest = key.map(|key| key.digest.clone());
         tx.replace_context(self.context.clone());
         let found = match &self.record {
             Some(record) => tx.find_rows(record).await?,

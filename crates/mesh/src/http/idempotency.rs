@@ -1,199 +1,151 @@
 //! `Idempotency-Key`: a repeated request gets the stored response, and the work is done once.
 //!
 //! The transaction that does the work takes an advisory lock on the key, and stores a row with its reply. A concurrent repeat
-//! therefore sees the lock, a later one sees the row, and one after a failure sees neither.
-//!
-//! A key belongs to a scope: the request's context, and its user if the application names one. Within a scope, a repeat must have
-//! the same path, body and credentials. A row of an older build has no scope, and holds for all. That build in turn finds a row of
-//! any scope and locks a key for all of them, so no request has two effects during an upgrade.
+//! therefore sees the lock, a later one sees the row, and one after a failure sees neither. `mesh.claim_idempotency_key` decides
+//! whose key it is, for the libraries too.
 //!
 //! A request's first event carries a digest of its key. If the database loses the request, recovery stores a row under that
 //! digest.
 
-use std::collections::HashSet;
+mod encryption;
+mod key;
 
+use std::fmt;
+
+use axum::http::StatusCode;
 use axum::http::request::Parts;
-use axum::http::{HeaderMap, StatusCode};
-use base64::Engine;
-use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use bytes::Bytes;
-use capture::secrets::Secrets;
 use envelope::FlowContext;
 use sha2::{Digest, Sha256};
 use uuid::Uuid;
 
+use self::encryption::ReplyKey;
+use self::key::KEY_LEN_MAX;
+pub(super) use self::key::Key;
+use super::Problem;
 use super::problem::ProblemType;
 use super::reply::Rendered;
 use super::secrets::{self, Redacted};
-use super::{Problem, credentials};
 use crate::Tx;
 
-const HEADER: &str = "idempotency-key";
-
-/// Longest key, in characters.
-const KEY_LEN_MAX: usize = 255;
-
-/// The key that a client chose.
-#[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub(super) struct Key(String);
-
 /// An idempotency key and the request that uses it.
-#[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Claim {
-    pub(super) operation: &'static str,
     pub(super) key: Key,
-    /// The digest of the key and of its caller.
-    pub(super) scope: String,
-    /// The SHA-256 of everything that identifies the request, without its secrets, which could be guessed from it.
+    /// The name that the application has given the sender.
+    caller: Option<String>,
+    /// The SHA-256 of what identifies the request, without its secrets, which could be guessed from it.
     fingerprint: [u8; 32],
-    /// The same with its secrets, as an older build has stored it.
-    unscoped_fingerprint: [u8; 32],
-    /// See [`credentials::digest`].
-    credentials: String,
+    /// The context and the user, by which 0.6.0 told callers apart.
+    old_caller: String,
+    /// The fingerprints of 0.6.0 and earlier. They cover the context, and the first one covers the secrets too.
+    old_fingerprints: [[u8; 32]; 2],
+    reply_key: ReplyKey,
 }
 
 /// The sender of a request.
 pub(super) struct Caller<'a> {
     pub(super) parts: &'a Parts,
     pub(super) context: &'a FlowContext,
-    pub(super) user: Option<&'a str>,
-}
-
-/// The columns that identify a row of `mesh.idempotency`, and the request that may read it.
-struct Stored<'a> {
-    operation: &'a str,
-    key: &'a str,
-    scope: &'a str,
-    fingerprint: &'a [u8],
-    credentials: &'a str,
+    pub(super) name: Option<String>,
 }
 
 /// The result of claiming a key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum KeyState {
     /// The key is new, and locked until this transaction ends.
-    New,
+    New(NewKey),
     /// The reply to the same request.
     Reply(Rendered),
     /// Another transaction holds the key.
     Running,
     /// The key was used for a different request.
     OtherRequest,
+    /// The request is done, but nothing shows that the same caller has sent it.
+    Withheld,
+}
+
+/// A key that no request has used.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct NewKey {
+    /// `<key>.<request>.<scope>.`. Every service can read it on the request's first event, so it consists of digests that are
+    /// salted with the key.
+    pub(super) digest: String,
+    /// False if no repeat may get the reply.
+    keeps_reply: bool,
+}
+
+/// A request that is done in the current transaction.
+pub(super) struct Completed<'a> {
+    pub(super) claim: &'a Claim,
+    pub(super) key: &'a NewKey,
+    pub(super) root_id: Uuid,
+    pub(super) reply: &'a Rendered,
 }
 
 impl Claim {
     /// Takes the request's path parameters and canonical body, and what is left of them if it has secrets.
     pub(super) fn new(
-        operation: &'static str,
+        operation: &str,
         key: Key,
-        Caller { parts, context, user }: &Caller<'_>,
+        Caller { parts, context, name }: Caller<'_>,
         (path, body): (&[(String, String)], &str),
         redacted: Option<&Redacted>,
     ) -> Self {
         let method = parts.method.as_str();
-        let unscoped_fingerprint = fingerprint(method, operation, path, body, context);
-        let fingerprint = redacted.map_or(unscoped_fingerprint, |Redacted { input, .. }| {
-            fingerprint(method, operation, &input.path, &String::from_utf8_lossy(&input.body), context)
-        });
-        let lock = lock(operation, &key);
-        let caller = serde_json::json!([context.iter().collect::<Vec<_>>(), user]).to_string();
-        let headers = user.is_none().then_some(&parts.headers);
-        let credentials = credentials::digest(&lock, headers, redacted.map_or(&[][..], |it| &it.secrets[..]));
-        Self { operation, key, scope: scope(&lock, &caller), fingerprint, unscoped_fingerprint, credentials }
-    }
-
-    fn lock(&self) -> String {
-        lock(self.operation, &self.key)
-    }
-
-    /// Returns `<key>.<request>.<scope>.<credentials>`. Every service can read the stream, so each part is a digest that is salted
-    /// with the key.
-    pub(super) fn digest(&self) -> String {
-        format!("{}.{}.{}.{}", self.hashed(&[]), self.hashed(&self.fingerprint), self.scope, self.credentials)
-    }
-
-    fn hashed(&self, with: &[u8]) -> String {
-        hashed(&self.lock(), with)
-    }
-
-    /// Whether a row that was stored for this key, in this scope or in none, is that of this request.
-    fn is_same_request(&self, scope: &str, fingerprint: &[u8], credentials: Option<&str>) -> bool {
-        let matches = |own: &[u8; 32]| fingerprint == own || fingerprint == self.hashed(own).as_bytes();
-        if scope.is_empty() {
-            return matches(&self.unscoped_fingerprint);
+        let without_secrets = |context: &FlowContext| match redacted {
+            Some(Redacted { input, .. }) => {
+                fingerprint(method, operation, &input.path, &String::from_utf8_lossy(&input.body), context)
+            }
+            None => fingerprint(method, operation, path, body, context),
+        };
+        let secrets = redacted.map_or(&[][..], |redacted| &redacted.secrets);
+        Self {
+            fingerprint: without_secrets(&FlowContext::new()),
+            old_caller: serde_json::json!([context.iter().collect::<Vec<_>>(), name]).to_string(),
+            old_fingerprints: [fingerprint(method, operation, path, body, context), without_secrets(context)],
+            reply_key: ReplyKey::derive(operation, &key.0, parts.uri.query().unwrap_or_default(), secrets),
+            caller: name,
+            key,
         }
-        matches(&self.fingerprint) && credentials == Some(self.credentials.as_str())
+    }
+
+    fn encrypt(&self, reply: &Rendered) -> Result<Vec<u8>, Problem> {
+        let body = str::from_utf8(&reply.body).map_err(Problem::internal)?;
+        let json = serde_json::to_vec(&(reply.status, &reply.headers, body)).map_err(Problem::internal)?;
+        self.reply_key.encrypt(json).map_err(|_| Problem::internal(anyhow::anyhow!("cannot encrypt the reply")))
+    }
+
+    fn decrypt(&self, encrypted: &mut [u8]) -> Result<KeyState, Problem> {
+        let Some(json) = self.reply_key.decrypt(encrypted) else { return Ok(KeyState::OtherRequest) };
+        let (status, headers, body): (_, _, String) = serde_json::from_slice(json).map_err(Problem::internal)?;
+        Ok(KeyState::Reply(Rendered { status, headers, body: body.into() }))
     }
 }
 
-/// The name of the advisory lock that all callers of a key share.
-fn lock(operation: &str, key: &Key) -> String {
-    format!("mesh/http\u{1f}{operation}\u{1f}{}", key.0)
-}
-
-fn scope(lock: &str, caller: &str) -> String {
-    hashed(lock, format!("\u{1f}{caller}").as_bytes())
-}
-
-fn hashed(lock: &str, with: &[u8]) -> String {
-    BASE64_URL_SAFE_NO_PAD.encode(&Sha256::new().chain_update(lock).chain_update(with).finalize()[..16])
-}
-
-/// The key of a row that was restored from a digest. No client's key has a space.
-fn restored(key_digest: &str) -> String {
-    format!("restored {key_digest}")
+/// Leaves out the key, which decrypts the reply.
+impl fmt::Debug for Claim {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Claim").field("caller", &self.caller).finish_non_exhaustive()
+    }
 }
 
 impl KeyState {
+    /// The [outcome](Self::outcome) of a new key.
+    pub(super) const FRESH: &str = "fresh";
+
     /// The label of the metric.
     pub(super) fn outcome(&self) -> &'static str {
         match self {
-            Self::New => "fresh",
+            Self::New(_) => Self::FRESH,
             Self::Reply(_) => "replayed",
             Self::Running => "in_progress",
             Self::OtherRequest => "mismatch",
+            Self::Withheld => "withheld",
         }
     }
 }
 
-impl Key {
-    /// The key of a request: 1 to 255 visible ASCII characters, bare or as a quoted string.
-    pub(super) fn from_headers(headers: &HeaderMap) -> Result<Option<Self>, Problem> {
-        let mut values = headers.get_all(HEADER).iter();
-        let Some(value) = values.next() else { return Ok(None) };
-        let malformed = |detail: &str| {
-            Problem::bad_request(format!("Idempotency-Key {detail}")).with_field("Idempotency-Key", detail)
-        };
-        if values.next().is_some() {
-            return Err(malformed("was sent more than once"));
-        }
-        let text = value.to_str().ok().map(str::trim);
-        let key = text.and_then(|text| if text.starts_with('"') { unquote(text) } else { Some(text.to_owned()) });
-        let visible = |key: &String| key.bytes().all(|byte| byte.is_ascii_graphic());
-        match key.filter(|key| (1..=KEY_LEN_MAX).contains(&key.len()) && visible(key)) {
-            Some(key) => Ok(Some(Self(key))),
-            None => Err(malformed("must be 1 to 255 visible ASCII characters")),
-        }
-    }
-}
-
-/// The content of a structured-field string: `\"` and `\\` are the only escapes.
-fn unquote(text: &str) -> Option<String> {
-    let inner = text.strip_prefix('"')?.strip_suffix('"')?;
-    let mut key = String::with_capacity(inner.len());
-    let mut characters = inner.chars();
-    while let Some(character) = characters.next() {
-        match character {
-            '"' => return None,
-            '\\' => key.push(characters.next().filter(|escaped| matches!(escaped, '"' | '\\'))?),
-            plain => key.push(plain),
-        }
-    }
-    Some(key)
-}
-
-/// Hashes everything that identifies a request: method, operation, path parameters, the canonical body and the context.
-/// JSON formatting does not count.
+/// Hashes the method, the operation, the path parameters, the canonical body and the context. JSON formatting does not count.
 fn fingerprint(
     method: &str,
     operation: &str,
@@ -212,81 +164,106 @@ fn fingerprint(
     hash.finalize().into()
 }
 
-/// Claims the key for this transaction, or reports how it is already used.
-pub(super) async fn claim(tx: &mut Tx, claim: &Claim) -> sqlx::Result<KeyState> {
-    let lock = claim.lock();
-    let held = sqlx::query_scalar!(
-        r#"select pg_try_advisory_xact_lock_shared(hashtextextended($1, 0))
-                  and pg_try_advisory_xact_lock(hashtextextended($2, 0)) as "held!""#,
-        lock,
-        claim.scope,
-    );
-    if !held.fetch_one(&mut **tx).await? {
-        return Ok(KeyState::Running);
+/// Claims each key for this transaction, or reports how it is already used. A transaction's own locks do not stop it, so the keys
+/// must differ.
+pub(super) async fn claim(tx: &mut Tx, operation: &str, claims: &[&Claim]) -> Result<Vec<KeyState>, Problem> {
+    if claims.is_empty() {
+        return Ok(Vec::new());
     }
-    // A separate statement, so that its snapshot is taken after the lock and includes the last holder's commit.
-    let stored = sqlx::query!(
-        "select scope, fingerprint, credentials, status, headers, body from mesh.idempotency
-         where operation = $1 and key in ($2, $3) and scope in ($4, '')",
-        claim.operation,
-        claim.key.0,
-        restored(&claim.hashed(&[])),
-        claim.scope,
+    let keys: Vec<_> = claims.iter().map(|claim| claim.key.0.as_str()).collect();
+    let callers: Vec<_> = claims.iter().map(|claim| claim.caller.as_deref()).collect();
+    let fingerprints: Vec<_> = claims.iter().map(|claim| &claim.fingerprint[..]).collect();
+    let old_callers: Vec<_> = claims.iter().map(|claim| claim.old_caller.as_str()).collect();
+    let old = |index: usize| claims.iter().map(|claim| &claim.old_fingerprints[index][..]).collect::<Vec<_>>();
+    let rows = sqlx::query!(
+        r#"
+        select c.outcome as "outcome!", c.digest as "digest!", c.keeps_reply as "keeps_reply!",
+               (c.stored).encrypted_reply, (c.stored).status, (c.stored).headers, (c.stored).body
+        from unnest($2::text[], $3::text[], $4::bytea[], $5::text[], $6::bytea[], $7::bytea[])
+                 with ordinality as r (key, caller, fingerprint, old_caller, with_secrets, without_secrets),
+             mesh.claim_idempotency_key($1, r.key, r.caller, r.fingerprint, r.old_caller, array[r.with_secrets, r.without_secrets]) as c
+        order by r.ordinality
+        "#,
+        operation,
+        &keys as &[&str],
+        &callers as &[Option<&str>],
+        &fingerprints as &[&[u8]],
+        &old_callers as &[&str],
+        &old(0) as &[&[u8]],
+        &old(1) as &[&[u8]],
     )
-    .fetch_optional(&mut **tx)
+    .fetch_all(&mut **tx)
     .await?;
-    let Some(row) = stored else {
-        confirm_new(tx, claim).await?;
-        return Ok(KeyState::New);
-    };
-    if !claim.is_same_request(&row.scope, &row.fingerprint, row.credentials.as_deref()) {
-        return Ok(KeyState::OtherRequest);
+
+    let mut states = Vec::with_capacity(rows.len());
+    for (claim, row) in claims.iter().zip(rows) {
+        states.push(match (row.outcome.as_str(), row.encrypted_reply) {
+            (KeyState::FRESH, _) => KeyState::New(NewKey { digest: row.digest, keeps_reply: row.keeps_reply }),
+            ("replayed", Some(mut encrypted)) => claim.decrypt(&mut encrypted)?,
+            ("replayed", None) => KeyState::Reply(Rendered {
+                status: u16::try_from(row.status.unwrap_or_default()).map_err(Problem::internal)?,
+                headers: serde_json::from_str(&row.headers.unwrap_or_default()).map_err(Problem::internal)?,
+                body: Bytes::from(row.body.unwrap_or_default()),
+            }),
+            ("in_progress", _) => KeyState::Running,
+            ("mismatch", _) => KeyState::OtherRequest,
+            _ => KeyState::Withheld,
+        });
     }
-    let undecodable = |source: Box<dyn std::error::Error + Send + Sync>| sqlx::Error::ColumnDecode {
-        index: format!("mesh.idempotency ({}, {})", claim.operation, claim.key.0),
-        source,
-    };
-    Ok(KeyState::Reply(Rendered {
-        status: u16::try_from(row.status).map_err(|error| undecodable(error.into()))?,
-        headers: serde_json::from_str(&row.headers).map_err(|error| undecodable(error.into()))?,
-        body: Bytes::from(row.body),
-    }))
+    Ok(states)
 }
 
-/// Above `read committed`, the snapshot is older than the lock. This gives a serialization failure if it hides the stored key.
-async fn confirm_new(tx: &mut Tx, claim: &Claim) -> sqlx::Result<()> {
-    if tx.is_known_as_read_committed() {
+/// Stores the keys with their replies, for later repeats. A repeat gets the status 410 once `erase` has removed its reply.
+pub(super) async fn store(tx: &mut Tx, operation: &str, completed: &[Completed<'_>]) -> Result<(), Problem> {
+    if completed.is_empty() {
         return Ok(());
     }
-    let confirm = sqlx::query!(
-        "select from mesh.confirm_new_key($1, $2, $3) where mesh.has_one_snapshot()",
-        claim.operation,
-        claim.key.0,
-        claim.scope
-    );
-    confirm.execute(&mut **tx).await.map(drop)
+    let digests: Vec<_> = completed.iter().map(|request| request.key.digest.as_str()).collect();
+    let root_ids: Vec<_> = completed.iter().map(|request| request.root_id).collect();
+    let replies = completed
+        .iter()
+        .map(|request| request.key.keeps_reply.then(|| request.claim.encrypt(request.reply)).transpose())
+        .collect::<Result<Vec<_>, _>>()?;
+    // The records of the requests share this round trip.
+    let (event_ids, records): (Vec<Uuid>, Vec<String>) = tx.repeat.records.drain(..).unzip();
+    sqlx::query!(
+        "with recorded as (
+             insert into mesh.request (event_id, request) select * from unnest($5::uuid[], $6::text[]) on conflict do nothing
+         )
+         insert into mesh.idempotency (operation, key, fingerprint, scope, root_id, encrypted_reply, status, headers, body)
+         select $1, 'restored ' || split_part(digest, '.', 1), convert_to(split_part(digest, '.', 2), 'UTF8'),
+                split_part(digest, '.', 3), root_id, reply, 410, '[]', ''
+         from unnest($2::text[], $3::uuid[], $4::bytea[]) as r (digest, root_id, reply)",
+        operation,
+        &digests as &[&str],
+        &root_ids,
+        &replies as &[Option<Vec<u8>>],
+        &event_ids,
+        &records,
+    )
+    .execute(&mut **tx)
+    .await?;
+    Ok(())
 }
 
-/// Stores the reply for later requests with this key.
-pub(super) async fn store(tx: &mut Tx, claim: &Claim, root_id: Uuid, reply: &Rendered) -> Result<(), Problem> {
-    let Claim { operation, key, scope, fingerprint, credentials, .. } = claim;
-    Ok(insert(tx, &Stored { operation, key: &key.0, scope, fingerprint, credentials }, root_id, reply).await?)
-}
-
-/// Restores the key of a request that the database has lost, from the digest on its first event.
+/// Restores the key of a request that the database has lost, from the digest on its first event. Without the key itself the reply
+/// cannot be encrypted, so one that holds a secret is dropped.
 pub(crate) async fn restore(tx: &mut Tx, operation: &str, root_id: Uuid, digest: &str) -> sqlx::Result<()> {
     let (key, request, scope, credentials) = match digest.split('.').collect::<Vec<_>>()[..] {
         _ if digest.len() > KEY_LEN_MAX => return Ok(()),
-        [key, request, scope, credentials] => (restored(key), request, scope, credentials),
+        [key, request, scope, credentials] => (key, request, scope, credentials),
         // An older build has published it.
-        [key, request] => (restored(key), request, "", ""),
+        [key, request] => (key, request, "", ""),
         _ => return Ok(()),
     };
+    let key = format!("restored {key}");
     let lost = "the request was done, and its reply was lost with a rollback of the database";
     let reply = match tx.repeat.reply.take() {
-        Some(reply) => secrets::without_secret(&reply, &Secrets::default()),
+        Some(reply) => secrets::without_secret(&reply),
         None => Rendered::of_problem(&Problem::conflict(lost)),
     };
+    let status = i16::try_from(reply.status).map_err(|error| sqlx::Error::Encode(error.into()))?;
+    let headers = serde_json::to_string(&reply.headers).map_err(|error| sqlx::Error::Encode(error.into()))?;
     // A key may be used again once it has expired.
     sqlx::query!(
         "delete from mesh.idempotency where operation = $1 and key = $2 and scope in ($3, '')",
@@ -296,109 +273,24 @@ pub(crate) async fn restore(tx: &mut Tx, operation: &str, root_id: Uuid, digest:
     )
     .execute(&mut **tx)
     .await?;
-    let stored = Stored { operation, key: &key, scope, fingerprint: request.as_bytes(), credentials };
-    insert(tx, &stored, root_id, &reply).await
-}
-
-async fn insert(tx: &mut Tx, stored: &Stored<'_>, root_id: Uuid, reply: &Rendered) -> sqlx::Result<()> {
-    let status = i16::try_from(reply.status).map_err(|error| sqlx::Error::Encode(error.into()))?;
-    let headers = serde_json::to_string(&reply.headers).map_err(|error| sqlx::Error::Encode(error.into()))?;
-    // The request's record shares the reply's round trip.
-    let (event_id, request) = tx.repeat.records.pop().unzip();
+    let (event_id, record) = tx.repeat.records.pop().unzip();
     sqlx::query!(
         "with recorded as (
              insert into mesh.request (event_id, request) select $8, $9 where $8::uuid is not null on conflict do nothing
          )
          insert into mesh.idempotency (operation, key, fingerprint, root_id, status, headers, body, scope, credentials)
          values ($1, $2, $3, $4, $5, $6, $7, $10, $11)",
-        stored.operation,
-        stored.key,
-        stored.fingerprint,
+        operation,
+        key,
+        request.as_bytes(),
         root_id,
         status,
         headers,
         &reply.body[..],
         event_id,
-        request,
-        stored.scope,
-        stored.credentials,
-    )
-    .execute(&mut **tx)
-    .await?;
-    Ok(())
-}
-
-/// Takes many keys as [`claim`] does, and returns the scopes of those that are neither held by another transaction nor used.
-pub(super) async fn claim_new(tx: &mut Tx, operation: &str, claims: &[&Claim]) -> sqlx::Result<HashSet<String>> {
-    if claims.is_empty() {
-        return Ok(HashSet::new());
-    }
-    let (scopes, locks): (Vec<&str>, Vec<String>) = claims.iter().map(|claim| (&*claim.scope, claim.lock())).unzip();
-    let held = sqlx::query_scalar!(
-        r#"
-        select scope as "scope!" from unnest($1::text[], $2::text[]) as c (scope, name)
-        where pg_try_advisory_xact_lock_shared(hashtextextended(name, 0)) and pg_try_advisory_xact_lock(hashtextextended(scope, 0))
-        "#,
-        &scopes as &[&str],
-        &locks,
-    );
-    let held: HashSet<String> = held.fetch_all(&mut **tx).await?.into_iter().collect();
-    let held = claims.iter().filter(|claim| held.contains(&claim.scope));
-    let scopes: Vec<&str> = held.clone().map(|claim| &*claim.scope).collect();
-    let (keys, digests): (Vec<&str>, Vec<String>) =
-        held.map(|claim| (&*claim.key.0, restored(&claim.hashed(&[])))).unzip();
-    // A look-up for each key: a join could scan a table that has grown since it was last analysed. Keys have no statistics, so
-    // without the limits the estimated cost would grow with the table, until each run is JIT-compiled.
-    let unused = sqlx::query_scalar!(
-        r#"
-        select c.scope as "scope!" from unnest($2::text[], $3::text[], $4::text[]) as c (key, restored, scope)
-        where (select status from mesh.idempotency i
-               where operation = $1 and key = c.key and i.scope in (c.scope, '') limit 1) is null
-          and (select status from mesh.idempotency i
-               where operation = $1 and key = c.restored and i.scope in (c.scope, '') limit 1) is null
-        "#,
-        operation,
-        &keys as &[&str],
-        &digests,
-        &scopes as &[&str],
-    );
-    Ok(unused.fetch_all(&mut **tx).await?.into_iter().collect())
-}
-
-/// Stores many replies, each with its key and its root id.
-pub(super) async fn store_all(tx: &mut Tx, operation: &str, done: &[(&Claim, Uuid, Rendered)]) -> Result<(), Problem> {
-    if done.is_empty() {
-        return Ok(());
-    }
-    let mut keys = Vec::new();
-    let mut fingerprints = Vec::new();
-    let mut root_ids = Vec::new();
-    let mut statuses = Vec::new();
-    let mut headers = Vec::new();
-    let mut bodies = Vec::new();
-    for (claim, root_id, reply) in done {
-        keys.push(claim.key.0.as_str());
-        fingerprints.push(&claim.fingerprint[..]);
-        root_ids.push(*root_id);
-        statuses.push(i16::try_from(reply.status).map_err(Problem::internal)?);
-        headers.push(serde_json::to_string(&reply.headers).map_err(Problem::internal)?);
-        bodies.push(&reply.body[..]);
-    }
-    let scopes: Vec<&str> = done.iter().map(|(claim, ..)| claim.scope.as_str()).collect();
-    let credentials: Vec<&str> = done.iter().map(|(claim, ..)| claim.credentials.as_str()).collect();
-    sqlx::query!(
-        "insert into mesh.idempotency (operation, key, fingerprint, root_id, status, headers, body, scope, credentials)
-         select $1, *
-         from unnest($2::text[], $3::bytea[], $4::uuid[], $5::smallint[], $6::text[], $7::bytea[], $8::text[], $9::text[])",
-        operation,
-        &keys as &[&str],
-        &fingerprints as &[&[u8]],
-        &root_ids,
-        &statuses,
-        &headers,
-        &bodies as &[&[u8]],
-        &scopes as &[&str],
-        &credentials as &[&str],
+        record,
+        scope,
+        credentials,
     )
     .execute(&mut **tx)
     .await?;
@@ -415,9 +307,19 @@ pub(super) fn in_progress() -> Problem {
     .retry_after(std::time::Duration::from_secs(1))
 }
 
+/// 409: the request is done, perhaps for someone else.
+pub(super) fn withheld() -> Problem {
+    Problem::new(
+        StatusCode::CONFLICT,
+        ProblemType::ReplyWithheld,
+        "a request with this Idempotency-Key is done, but nothing shows that it was yours; to get the reply to a repeated \
+         request, use a random UUID as the key, or let the operation name its caller with `user`",
+    )
+}
+
 /// 422: the key belongs to another request.
 pub(super) fn reused() -> Problem {
-    let detail = "was used for a request with another path, body or credentials";
+    let detail = "was used for a request with another path, query or body";
     Problem::new(
         StatusCode::UNPROCESSABLE_ENTITY,
         ProblemType::IdempotencyKeyReused,

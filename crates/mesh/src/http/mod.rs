@@ -5,7 +5,6 @@ mod admission;
 mod bearer;
 mod body;
 mod call;
-mod credentials;
 mod cursor;
 mod database;
 mod head;

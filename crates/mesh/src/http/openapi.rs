@@ -22,7 +22,11 @@ const PROBLEMS: [(u16, &str, &str); 9] = [
     (401, "Unauthorized", "The service requires a token, and the request has no valid one."),
     (404, "NotFound", "No resource has this id."),
     (408, "Timeout", "The body did not arrive within 30 seconds. Nothing was changed."),
-    (409, "Conflict", "The resource's state forbids it, or (with Retry-After) the same Idempotency-Key is in flight."),
+    (
+        409,
+        "Conflict",
+        "The resource's state forbids it, or the same Idempotency-Key is in flight or withholds its reply.",
+    ),
     (413, "TooLarge", "The body is larger than 256 KiB."),
     (415, "MediaType", "The body is not application/json in UTF-8."),
     (422, "Invalid", "Invalid fields, listed in `errors`; or the Idempotency-Key was used with another body."),
@@ -110,7 +114,7 @@ fn add_headers(operation: &mut Operation) {
         .name("Idempotency-Key")
         .parameter_in(ParameterIn::Header)
         .description(Some(
-            "1 to 255 visible ASCII characters. A repeated request with the same key and body gets the stored response \
+            "A random UUID. A request that is repeated with its key gets the stored response \
              and changes nothing. Keys are kept for a week by default.",
         ))
         .schema(Some(text().min_length(Some(1)).max_length(Some(255))))

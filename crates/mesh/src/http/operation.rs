@@ -18,7 +18,8 @@ use crate::{Publishes, Tx};
 /// outside the transaction.
 ///
 /// The transaction runs to completion even if the client disconnects: the request is either committed or rolled back. A request
-/// that is repeated with its key gets the stored reply, with the header `Idempotency-Replayed: true`.
+/// that is repeated with its key gets the stored reply, with the header `Idempotency-Replayed: true`, if the key is a random UUID
+/// or the operation [names its caller](Operation::user).
 ///
 /// When more than 256 requests of one operation have been in progress for a tenth of a second, further requests get 503 with
 /// `Retry-After`.
@@ -83,7 +84,7 @@ pub trait Operation: Send + Sync + 'static {
     /// so that a replay can run it again. Their [secrets](Operation::SECRET) are left out.
     const RECORDED: bool = true;
 
-    /// The fields of the body and of the reply, and the path's parameters, that are never stored.
+    /// The body's fields and the path's parameters that are never stored.
     ///
     /// You need not list a field that is named like a password, a secret, a token or an API key. Nor need you list a field of the
     /// request whose type is one of the crate `secrecy`, unless it is inside a newtype, a flattened struct, or an enum that is
@@ -116,7 +117,7 @@ pub trait Operation: Send + Sync + 'static {
 
     /// The request's context, such as its tenant. Its events inherit it, as do all that they cause; [`Tx::context`] reads it.
     ///
-    /// Each context has `Idempotency-Key`s of its own, so leave out values that change with each retry. A context that is over its [limits](FlowContext::check) gets 400.
+    /// A context that is over its [limits](FlowContext::check) gets 400.
     ///
     /// # Errors
     /// The response to a request that lacks a value, or may not use it.
@@ -124,11 +125,11 @@ pub trait Operation: Send + Sync + 'static {
         Ok(FlowContext::new())
     }
 
-    /// The id of the user who sent the request, as your middleware has left it in the [extensions](RequestHead::parts). It is asked
-    /// only for a request with an `Idempotency-Key`.
+    /// Names the request's caller, such as its tenant and user together, from what your middleware has left in the
+    /// [extensions](RequestHead::parts). It is asked only for a request with an `Idempotency-Key`.
     ///
-    /// Each user has keys of their own, and may repeat a request with renewed credentials. Without a user, a repeated key must come
-    /// with the same credentials, such as `Authorization` and cookies, or it gets 422.
+    /// Callers with different names never share a key. A caller without a name gets the reply to a repeated request only if its key
+    /// is a random UUID.
     ///
     /// # Errors
     /// The response to a request whose user cannot be told.

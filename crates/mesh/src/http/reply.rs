@@ -14,9 +14,8 @@ use crate::handler::tx::Tx;
 /// Stores the key of [`Reply::awaiting`] with the reply, so that a repeated request can wait too. It is not sent.
 pub(super) const AWAITED_KEY: HeaderName = HeaderName::from_static("mesh-awaited-key");
 
-/// The response to a request whose transaction commits. It is stored with its idempotency key in the transaction that did the work.
-///
-/// A reply with a [secret](super::Operation::SECRET) is not stored. A repeated request then gets a 409 that says that it was done.
+/// The response to a request whose transaction commits. It is stored in the transaction that did the work, encrypted under the
+/// request's idempotency key.
 #[derive(Debug)]
 pub struct Reply {
     status: StatusCode,
@@ -55,7 +54,8 @@ impl Reply {
     }
 
     /// For [`Replay::redo`](crate::Replay::redo): makes this the answer to a client that repeats the redone request with its
-    /// `Idempotency-Key`. Without it the client gets a 409 that says that the request was done.
+    /// `Idempotency-Key`. Without it, or if it has a field that is named like a secret, the client gets a 409
+    /// that says that the request was done.
     pub fn restore(self, tx: &mut Tx) {
         tx.repeat.reply = self.render().ok();
     }

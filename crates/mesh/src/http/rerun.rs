@@ -52,7 +52,7 @@ impl Rerun {
         let call =
             Call { path, body, context, root_id, claim: None, record: None, handler_time: HandlerTime::default() };
         let mut tx = Tx::begin_redo(&mesh.database, mesh.context(), &self.0).await?;
-        if let Err(problem) = call.execute(operation, &mut tx).await {
+        if let Err(problem) = call.execute(operation, &mut tx, None).await {
             undo(tx).await;
             return Err(problem);
         }

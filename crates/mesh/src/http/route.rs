@@ -91,9 +91,8 @@ async fn accept<O: Operation>(
     let redacted = Redacted::of::<O>(&input, body.json).map_err(Problem::internal)?;
     let claim = match keyed {
         Some((key, canonical)) => {
-            let user = route.operation.user(&head)?;
-            let caller = Caller { parts, context: &context, user: user.as_deref() };
-            Some(Claim::new(O::NAME, key, &caller, (&input.path, &canonical), redacted.as_ref()))
+            let caller = Caller { parts, context: &context, name: route.operation.user(&head)? };
+            Some(Claim::new(O::NAME, key, caller, (&input.path, &canonical), redacted.as_ref()))
         }
         None => None,
     };

@@ -73,14 +73,9 @@ pub(crate) fn declared<O: Operation>(record: &Value) -> BTreeSet<String> {
     secret
 }
 
-/// The reply that is stored with the key of a request to `O`.
-pub(super) fn reply_to_store<O: Operation>(reply: &Rendered) -> Rendered {
-    without_secret(reply, &Secrets { secret: names(O::SECRET), personal: names(O::PERSONAL) })
-}
-
-/// A reply with a secret is sent only once. A repeated request is told so, and can still wait for the outcome.
-pub(super) fn without_secret(reply: &Rendered, rules: &Secrets) -> Rendered {
-    if !serde_json::from_slice::<Value>(&reply.body).is_ok_and(|body| rules.is_in(&body)) {
+/// The reply that recovery stores. A repeat of a request whose reply held a secret is told so, and can still wait for the outcome.
+pub(super) fn without_secret(reply: &Rendered) -> Rendered {
+    if !serde_json::from_slice::<Value>(&reply.body).is_ok_and(|body| Secrets::default().is_in(&body)) {
         return reply.clone();
     }
     let problem = Problem::conflict("the request was done, and its reply was not stored because it held a secret");

@@ -10,10 +10,10 @@ use tokio::sync::oneshot;
 use tracing::{Instrument, Span};
 
 use super::call::{Call, undo};
-use super::idempotency::{self, Claim, KeyState};
+use super::idempotency::{self, Completed, KeyState, NewKey};
 use super::operation::Operation;
 use super::reply::Rendered;
-use super::{Problem, record, secrets, transaction};
+use super::{Problem, record, transaction};
 use crate::base::gathering::Gathering;
 use crate::base::sharing::Sample;
 use crate::base::{failpoints, metrics};
@@ -98,7 +98,7 @@ async fn run<O: Operation>(operation: &O, mesh: &Mesh, members: &[Member<O>]) ->
     }
     let end = |(member, reply): (&Member<O>, Option<Rendered>)| match (&committed, reply, &member.call.claim) {
         (Ok(()), Some(reply), claim) => {
-            claim.iter().for_each(|_| metrics::idempotent_request(O::NAME, KeyState::New.outcome()));
+            claim.iter().for_each(|_| metrics::idempotent_request(O::NAME, KeyState::FRESH));
             MemberEnd::Done(reply)
         }
         (Err(error), Some(_), _) if is_outage(error) => MemberEnd::InDoubt,
@@ -113,37 +113,54 @@ async fn work<O: Operation>(
     tx: &mut Tx,
     members: &[Member<O>],
 ) -> Result<Vec<Option<Rendered>>, Problem> {
-    let claims: Vec<&Claim> = members.iter().filter_map(|member| member.call.claim.as_ref()).collect();
-    let new_keys = idempotency::claim_new(tx, O::NAME, &claims).await?;
+    let keys = claim_keys(tx, members).await?;
     let watchdog = tx.watch_handlers().await?;
-    let replies = execute_all(operation, tx, members, new_keys, &watchdog).await;
+    let replies = execute_all(operation, tx, members, &keys, &watchdog).await;
     watchdog.stop().await;
     let replies = replies?;
-    let done: Vec<_> = members
+    let completed: Vec<_> = members
         .iter()
-        .zip(&replies)
-        .filter_map(|(Member { call, .. }, reply)| {
-            Some((call.claim.as_ref()?, call.root_id, secrets::reply_to_store::<O>(reply.as_ref()?)))
+        .zip(keys.iter().zip(&replies))
+        .filter_map(|(Member { call, .. }, (key, reply))| {
+            let (claim, key, reply) = (call.claim.as_ref()?, key.as_ref()?, reply.as_ref()?);
+            Some(Completed { claim, key, root_id: call.root_id, reply })
         })
         .collect();
-    idempotency::store_all(tx, O::NAME, &done).await?;
+    idempotency::store(tx, O::NAME, &completed).await?;
     record::store(tx).await?;
     Ok(replies)
 }
 
-/// Runs the requests that have no key or one of the `new_keys`, for as long as the transaction has room.
+/// The idempotency key of each request, if it is new. A second request with the same key counts as a repeat.
+async fn claim_keys<O: Operation>(tx: &mut Tx, members: &[Member<O>]) -> Result<Vec<Option<NewKey>>, Problem> {
+    let mut seen = HashSet::new();
+    let (indexes, claims): (Vec<_>, Vec<_>) = members
+        .iter()
+        .enumerate()
+        .filter_map(|(index, member)| Some((index, member.call.claim.as_ref()?)))
+        .filter(|(_, claim)| seen.insert(&claim.key))
+        .unzip();
+    let mut keys = vec![None; members.len()];
+    for (index, state) in indexes.into_iter().zip(idempotency::claim(tx, O::NAME, &claims).await?) {
+        if let KeyState::New(key) = state {
+            keys[index] = Some(key);
+        }
+    }
+    Ok(keys)
+}
+
+/// Runs the requests that have no key or a new one, for as long as the transaction has room.
 async fn execute_all<O: Operation>(
     operation: &O,
     tx: &mut Tx,
     members: &[Member<O>],
-    mut new_keys: HashSet<String>,
+    keys: &[Option<NewKey>],
     watchdog: &Watchdog,
 ) -> Result<Vec<Option<Rendered>>, Problem> {
     let too_slow = || Problem::unavailable("a request took too long to share its transaction");
     let mut replies = Vec::with_capacity(members.len());
-    for Member { call, span, .. } in members {
-        // Remove each key as it is used, so that a second request with the same key counts as a repeat.
-        if call.claim.as_ref().is_some_and(|claim| !new_keys.remove(&claim.scope)) {
+    for (Member { call, span, .. }, key) in members.iter().zip(keys) {
+        if call.claim.is_some() && key.is_none() {
             replies.push(None);
             continue;
         }
@@ -152,7 +169,7 @@ async fn execute_all<O: Operation>(
         }
         let execution = async {
             let interrupt = tx.begin_handler(O::NAME, Origin::root(call.root_id));
-            let reply = interrupt.guard(call.execute(operation, tx)).await.map_err(Problem::internal)?;
+            let reply = interrupt.guard(call.execute(operation, tx, key.as_ref())).await.map_err(Problem::internal)?;
             tx.end_handler();
             reply
         };

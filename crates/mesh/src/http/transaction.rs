@@ -6,11 +6,11 @@ use axum::http::{HeaderName, HeaderValue};
 use axum::response::Response;
 
 use super::call::{Call, undo};
-use super::idempotency::{self, Claim, KeyState};
+use super::idempotency::{self, Claim, Completed, KeyState};
 use super::operation::Operation;
 use super::problem::Race;
 use super::reply::Rendered;
-use super::{Problem, record, secrets};
+use super::{Problem, record};
 use crate::base::backoff::Backoff;
 use crate::base::{clock, failpoints, metrics};
 use crate::postgres::errors::is_outage;
@@ -86,19 +86,21 @@ enum RequestWork {
 }
 
 async fn work<O: Operation>(operation: &O, tx: &mut Tx, call: &Call<O>) -> Result<RequestWork, Problem> {
-    if let Some(claim) = &call.claim {
-        let found = idempotency::claim(tx, claim).await?;
-        metrics::idempotent_request(O::NAME, found.outcome());
-        match found {
-            KeyState::New => {}
-            KeyState::Reply(reply) => return Ok(RequestWork::DoneBefore(reply)),
-            KeyState::Running => return Err(idempotency::in_progress()),
-            KeyState::OtherRequest => return Err(idempotency::reused()),
-        }
+    let state = idempotency::claim(tx, O::NAME, call.claim.as_ref().as_slice()).await?.pop();
+    if let Some(state) = &state {
+        metrics::idempotent_request(O::NAME, state.outcome());
     }
-    let reply = call.execute(operation, tx).await?;
-    if let Some(claim) = &call.claim {
-        idempotency::store(tx, claim, call.root_id, &secrets::reply_to_store::<O>(&reply)).await?;
+    let key = match state {
+        None => None,
+        Some(KeyState::New(key)) => Some(key),
+        Some(KeyState::Reply(reply)) => return Ok(RequestWork::DoneBefore(reply)),
+        Some(KeyState::Running) => return Err(idempotency::in_progress()),
+        Some(KeyState::OtherRequest) => return Err(idempotency::reused()),
+        Some(KeyState::Withheld) => return Err(idempotency::withheld()),
+    };
+    let reply = call.execute(operation, tx, key.as_ref()).await?;
+    if let (Some(claim), Some(key)) = (&call.claim, &key) {
+        idempotency::store(tx, O::NAME, &[Completed { claim, key, root_id: call.root_id, reply: &reply }]).await?;
     }
     record::store(tx).await?;
     Ok(RequestWork::Done(reply))

@@ -10,7 +10,7 @@ use sqlx::postgres::PgPoolOptions;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-use crate::shop::{PATIENCE, Shop, database, problem};
+use crate::shop::{KEY, PATIENCE, Shop, database, problem};
 
 /// Waits until exactly `expected` of the test's transactions are open and idle.
 async fn until_open(pool: &PgPool, expected: i64) {
@@ -32,19 +32,21 @@ async fn until_open(pool: &PgPool, expected: i64) {
 async fn a_client_disconnect_does_not_cancel_the_request() {
     let shop = Shop::open().await;
     let mut connection = TcpStream::connect(shop.address()).await.unwrap();
-    let request = "POST /slow/a HTTP/1.1\r\nhost: shop\r\nidempotency-key: k-1\r\ncontent-type: application/json\r\n\
-                   content-length: 12\r\n\r\n{\"amount\":1}";
+    let request = format!(
+        "POST /slow/a HTTP/1.1\r\nhost: shop\r\nidempotency-key: {KEY}\r\ncontent-type: application/json\r\n\
+         content-length: 12\r\n\r\n{{\"amount\":1}}"
+    );
     connection.write_all(request.as_bytes()).await.unwrap();
     shop.gate.entered.notified().await;
     connection.shutdown().await.unwrap();
     let mut answer = Vec::new();
     connection.read_to_end(&mut answer).await.unwrap();
     assert_eq!(answer, b"", "the server has dropped the connection and the handler with it");
-    let status = shop.add("/slow/a", "k-1").send().await.unwrap().status();
+    let status = shop.add("/slow/a", KEY).send().await.unwrap().status();
     assert_eq!(status, StatusCode::CONFLICT, "the transaction of the first request still holds the key");
     shop.gate.open.add_permits(1);
     shop.wait_for_value("a", 1).await;
-    assert_eq!(shop.add("/slow/a", "k-1").send().await.unwrap().headers()["idempotency-replayed"], "true");
+    assert_eq!(shop.add("/slow/a", KEY).send().await.unwrap().headers()["idempotency-replayed"], "true");
 }
 
 /// If the future were dropped while it waits for the reply to BEGIN, its connection would return to the pool with an open
@@ -62,8 +64,10 @@ async fn a_disconnect_during_begin_leaves_no_open_transaction() {
 
     proxy.blackhole(Direction::ToClient);
     let mut client = TcpStream::connect(shop.address()).await.unwrap();
-    let request = "POST /tallies/a HTTP/1.1\r\nhost: shop\r\nidempotency-key: k-1\r\ncontent-type: application/json\r\n\
-                   content-length: 12\r\n\r\n{\"amount\":1}";
+    let request = format!(
+        "POST /tallies/a HTTP/1.1\r\nhost: shop\r\nidempotency-key: {KEY}\r\ncontent-type: application/json\r\n\
+         content-length: 12\r\n\r\n{{\"amount\":1}}"
+    );
     client.write_all(request.as_bytes()).await.unwrap();
     until_open(&beside, 1).await;
     client.shutdown().await.unwrap();
@@ -74,7 +78,7 @@ async fn a_disconnect_during_begin_leaves_no_open_transaction() {
     proxy.heal().await.unwrap();
     shop.wait_for_value("a", 1).await;
     until_open(&beside, 0).await;
-    assert_eq!(shop.add("/tallies/a", "k-1").send().await.unwrap().headers()["idempotency-replayed"], "true");
+    assert_eq!(shop.add("/tallies/a", KEY).send().await.unwrap().headers()["idempotency-replayed"], "true");
     assert_eq!(shop.add("/tallies/a", "k-2").send().await.unwrap().status(), StatusCode::CREATED);
     until_open(&beside, 0).await;
     assert_eq!(proxy.accepted(), 1, "all requests used one connection");
@@ -126,7 +130,7 @@ async fn an_ambiguous_commit_is_resolved_by_the_idempotency_key() {
     // A terminated session reports its error before it frees the key, so the rerun may rightly answer 409. Without a rerun, the
     // answer would be 503.
     let status = wait::until("the key to be free", PATIENCE, || async {
-        let status = shop.add("/tallies/doomed", "k-1").send().await.unwrap().status();
+        let status = shop.add("/tallies/doomed", KEY).send().await.unwrap().status();
         if status == StatusCode::CONFLICT { Err(status) } else { Ok(status) }
     });
     assert_eq!(status.await.unwrap(), StatusCode::CREATED);
@@ -147,7 +151,7 @@ async fn a_commit_that_stays_ambiguous_is_reported_as_unknown_in_spite_of_a_key(
     let shop = shop_that_loses_commits().await;
     // A terminated session may still hold the key, which gives 409.
     let answer = wait::until("an answer of the last run", PATIENCE, || async {
-        let (status, problem) = problem(shop.add("/tallies/cursed", "k-1")).await;
+        let (status, problem) = problem(shop.add("/tallies/cursed", KEY)).await;
         if status == StatusCode::CONFLICT { Err(status) } else { Ok(problem) }
     });
     assert_eq!(answer.await.unwrap()["type"], "urn:mesh:problem:outcome-unknown");
@@ -157,7 +161,7 @@ async fn a_commit_that_stays_ambiguous_is_reported_as_unknown_in_spite_of_a_key(
 async fn a_database_outage_returns_503_with_retry_after() {
     let shop = Shop::open().await;
     shop.bed.pool().close().await;
-    for request in [shop.add("/tallies/a", "k-1"), shop.get("/tallies/a")] {
+    for request in [shop.add("/tallies/a", KEY), shop.get("/tallies/a")] {
         let response = request.send().await.unwrap();
         assert_eq!(response.status(), StatusCode::SERVICE_UNAVAILABLE);
         assert_eq!(response.headers()["retry-after"], "1");
@@ -168,7 +172,7 @@ async fn a_database_outage_returns_503_with_retry_after() {
 async fn a_panic_rolls_back_only_its_own_request() {
     let shop = Shop::open().await;
     for _ in 0..20 {
-        let (status, problem) = problem(shop.post("/refuse/panic").header("idempotency-key", "k-1")).await;
+        let (status, problem) = problem(shop.post("/refuse/panic").header("idempotency-key", KEY)).await;
         assert_eq!(status, StatusCode::INTERNAL_SERVER_ERROR);
         assert!(!problem.to_string().contains("as asked"), "{problem}");
     }

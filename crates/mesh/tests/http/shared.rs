@@ -9,6 +9,11 @@ use serde_json::{Value, json};
 
 use crate::shop::{PATIENCE, Shop};
 
+/// The idempotency key with this number. It has the form of a random UUID, so a repeat gets its reply.
+fn key(n: u32) -> String {
+    format!("00000000-0000-4000-8000-{n:012}")
+}
+
 /// Sends all requests concurrently. Returns each status and body.
 async fn at_once(requests: impl Iterator<Item = RequestBuilder>) -> Vec<(StatusCode, Value)> {
     let answer = async |request: RequestBuilder| {
@@ -20,7 +25,7 @@ async fn at_once(requests: impl Iterator<Item = RequestBuilder>) -> Vec<(StatusC
 
 /// Forty requests, each with a tally and a key of its own.
 fn burst(shop: &Shop) -> impl Iterator<Item = RequestBuilder> {
-    (0..40).map(|n| shop.add(&format!("/together/t{n}"), &format!("k-{n}")))
+    (0..40).map(|n| shop.add(&format!("/together/t{n}"), &key(n)))
 }
 
 /// Sends a [`burst`] to a new shop until some requests share a commit. Whether they do depends on when they arrive.
@@ -61,11 +66,11 @@ async fn a_local_setting_ends_with_its_request() {
 #[tokio::test]
 async fn one_key_has_one_effect_within_a_shared_transaction() {
     let shop = Shop::open().await;
-    let answers = at_once((0..40).map(|n| shop.add("/together/a", &format!("k-{}", n / 4)))).await;
+    let answers = at_once((0..40).map(|n| shop.add("/together/a", &key(n / 4)))).await;
     let is_expected = |status| [StatusCode::CREATED, StatusCode::CONFLICT].contains(status);
     assert!(answers.iter().all(|(status, _)| is_expected(status)), "{answers:?}");
     for n in 0..10 {
-        shop.add("/together/a", &format!("k-{n}")).send().await.unwrap().error_for_status().unwrap();
+        shop.add("/together/a", &key(n)).send().await.unwrap().error_for_status().unwrap();
     }
     assert_eq!((shop.value("a").await, shop.published().await), (10, 10));
 }

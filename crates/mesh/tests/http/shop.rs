@@ -306,6 +306,9 @@ impl Shop {
     }
 }
 
+/// A random UUID, so that a repeated request gets its reply.
+pub(crate) const KEY: &str = "8e03978e-40d5-43dd-bc93-6894a57f9324";
+
 /// The database of a shop.
 pub(crate) async fn database() -> TestDatabase {
     let prepare = |url: String| async move { sagamesh::testing::migrate(&service(Router::new()), &url).await };

@@ -4,7 +4,7 @@ use reqwest::StatusCode;
 use sagamesh_testkit::wait;
 use serde_json::json;
 
-use crate::shop::{PATIENCE, Shop, problem};
+use crate::shop::{KEY, PATIENCE, Shop, problem};
 
 #[tokio::test]
 async fn every_error_is_returned_as_problem_details() {
@@ -55,8 +55,8 @@ async fn malformed_and_oversized_bodies_are_rejected() {
 #[tokio::test]
 async fn requests_are_measured_by_route_and_status() {
     let shop = Shop::open().await;
-    shop.add("/tallies/measured", "k-1").send().await.unwrap();
-    shop.add("/tallies/measured", "k-1").send().await.unwrap();
+    shop.add("/tallies/measured", KEY).send().await.unwrap();
+    shop.add("/tallies/measured", KEY).send().await.unwrap();
     shop.get("/nowhere").send().await.unwrap();
     let measured = wait::until("the requests are measured", PATIENCE, || async {
         let response = shop.get("/metrics").send().await.unwrap();

@@ -17,7 +17,7 @@ _PROBLEM_TYPES = {413: "too-large", 415: "media-type", 422: "invalid", 500: "int
 
 @dataclass(frozen=True)
 class Request:
-    """A client's request, as an operation's `context` function gets it."""
+    """A client's request, as an operation's functions `context` and `user` get it."""
 
     headers: Mapping[str, str]
     """By their names in lower case."""
@@ -26,8 +26,8 @@ class Request:
     """The address of the connection's other end."""
     native: Any = None
     """Your framework's request, or the ASGI scope or WSGI environ, with what your authentication has left there."""
-    user_id: str | None = None
-    """The id of the user whom the framework has authenticated. It is set only with an `Idempotency-Key`."""
+    query: str = ""
+    """The URL's query, as the client has written it."""
 
     def header(self, name: str) -> str:
         """The value of a header. A request without it gets 400."""
@@ -38,7 +38,7 @@ class Request:
 
 @dataclass(frozen=True)
 class Reply:
-    """An operation's response. It commits with the work, and a repeated request gets it unless it has a secret."""
+    """An operation's response. It commits with the work, and is stored encrypted for a repeated request."""
 
     status: int
     body: Any = None

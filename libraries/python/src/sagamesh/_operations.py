@@ -22,9 +22,9 @@ from ._attempt import HangUp
 from ._batch import Member, Scope
 from ._batcher import Batcher
 from ._build import BUILD
-from ._credentials import digest
 from ._database import InThread, Rollback, call, in_context, invoke, run
 from ._effects import Tx
+from ._encryption import ReplyCipher
 from ._errors import Reject, RetryAfter, faults, summary
 from ._events import BadKey
 from ._failures import CONFLICTS, FailedAfterCommit, Fault, fault_of, reason, sqlstate
@@ -91,8 +91,8 @@ class Input:
     path: Mapping[str, str]
     body: str
     has_secrets: bool = False
-    credentials: str | None = None
-    """The digest of its secrets, and of its credentials unless it has a user. It comes with an `Idempotency-Key`."""
+    cipher: ReplyCipher | None = None
+    """Encrypts its reply, if it has an `Idempotency-Key`."""
     user_id: str | None = None
 
 
@@ -114,7 +114,7 @@ class Invocation:
     _handler_seconds: float = 0
     _input: Input | None = None
     _reply: dict[str, Any] = field(default_factory=dict)
-    """The handler's last reply, which may not be the one that is stored."""
+    """The handler's last reply."""
 
     async def respond(self) -> Response:
         try:
@@ -234,13 +234,11 @@ class Invocation:
         stored = Input(record["mesh.path"], exact_json(record[BODY]) if secrets else body, bool(secrets))
         if (key := request.headers.get("idempotency-key")) is None:
             return stored
-        user = await invoke(operation.user, request) if operation.user else request.user_id
-        if not isinstance(user, str | int | UUID | None):
+        user = await invoke(operation.user, request) if operation.user else None
+        if isinstance(user, bool) or not isinstance(user, str | int | UUID | None):
             raise TypeError(f"`user` of {operation.name} has returned a {type(user).__name__}: return its id")
-        # A key may be quoted, and is the same key then.
-        salt = operation.name + re.sub(r'["\\\s]', "", key)
-        credentials = digest(salt, request.headers if user is None else {}, secrets)
-        return replace(stored, credentials=credentials, user_id=None if user is None else str(user))
+        cipher = ReplyCipher(operation.name, key, request.query, secrets)
+        return replace(stored, cipher=cipher, user_id=None if user is None else str(user))
 
     def _claim(self, given: Input, *, is_recorded: bool = True) -> str:
         operation = self.operation
@@ -252,7 +250,6 @@ class Invocation:
             "traceparent": traceparent() or self.request.headers.get("traceparent"),
             "idempotency_key": self.request.headers.get("idempotency-key"),
             "user_id": given.user_id,
-            "credentials": given.credentials,
             "recorded": operation.recorded and is_recorded,
             "rerun": self.rerun,
             **BUILD,
@@ -270,8 +267,10 @@ class Invocation:
                 claim = await call(database, db, "claim_request", request)
                 if claim.get("unscoped") and given.has_secrets:
                     # An older build has stored the key, with a fingerprint of the secrets too.
-                    request = self._claim(Input(self.path, body), is_recorded=False)
+                    request = self._claim(Input(self.path, body, user_id=given.user_id), is_recorded=False)
                     claim = await call(database, db, "claim_request", request)
+                if given.cipher and "encrypted" in claim and (first := given.cipher.decrypt(claim["encrypted"])):
+                    raise Rollback({"reply": first, "replayed": True})
                 if "reply" in claim:
                     raise Rollback(claim)
                 self._may_be_done = False
@@ -307,7 +306,7 @@ class Invocation:
             self._reply = encode_reply(await invoke(operation.function, tx, **arguments))
         if found:
             await record_rows(self.service, db, seed, found, tx._end())
-        return tx, operation.secrets.reply_to_store(self._reply)
+        return tx, {"status": self._reply["status"], "encrypted": given.cipher and given.cipher.encrypt(self._reply)}
 
     async def _wait(self, key: str, seconds: float) -> Response | None:
         deadline = time.monotonic() + seconds

@@ -71,7 +71,7 @@ class Secrets:
         return is_secret and isinstance(value, str) and value != ""
 
     def reply_to_store(self, reply: Mapping[str, Any]) -> Mapping[str, Any]:
-        """A reply with a secret is sent only once. A repeated request is told so, and can still await the outcome."""
+        """Recovery cannot encrypt a reply, so it drops one with a secret. A repeat can still await the outcome."""
         if not self.is_in(reply.get("body")):
             return reply
         awaiting = {"awaiting": reply["awaiting"]} if "awaiting" in reply else {}

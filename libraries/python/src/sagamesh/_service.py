@@ -222,11 +222,10 @@ class Service(Registry[Db]):
             route: Such as `"POST /trips/{trip_id}/cancel"`.
             name: Its stored name. The default is the function's, with dashes.
             context: Takes the flow's context, such as its tenant, from the request. Read `request.header("x-tenant")`,
-                or `request.native` for what your authentication has left there. Each context has keys of its own, so
-                leave out values that change with each retry.
-            user: Returns the id of the request's user, or `None`. Each user has keys of their own, and may repeat a
-                request with renewed credentials. The default is the user whom your framework has authenticated.
-                Without a user, a repeated key must come with the same credentials, or it gets 422.
+                or `request.native` for what your authentication has left there.
+            user: Names the request's caller, such as its tenant and user together, or returns `None`. Callers with
+                different names never share a key. A caller without a name gets the reply to a repeated request only if
+                its key is a random UUID.
             outcome: A function `(tx, key)` for a client that sends `Prefer: wait=N`, and waits for at most 60 seconds.
                 It returns the reply, or `None` until there is one. Name the key with `Reply.awaiting`. For a flow that
                 has failed, return a reply with any status, or raise a `Problem` with a status below 500.
@@ -236,10 +235,9 @@ class Service(Registry[Db]):
             only_publishes: It writes no row and schedules nothing, so recovery can redo it from its events.
             recorded: Whether its requests are stored for captures. Their secrets are left out.
             personal: The fields that get pseudonyms in a capture, besides those of the type `Personal`. List a field
-                of the request or the reply here to store it although it is named like a secret.
+                of the request here to store it although it is named like a secret.
             secret: The fields and the path's parameters that are never stored, besides those of a type such as
-                `SecretStr`, and those that are named like a password or a token. A reply with a secret is not stored,
-                so a repeated request gets 409.
+                `SecretStr`, and those that are named like a password or a token.
             batch: Lets up to this many requests share a transaction, as a subscriber's deliveries do, but at most 128.
                 Without it each has its own, whatever the service's `batch`. Only requests that arrive during another's
                 transaction wait. If one fails after it has sent a statement, each request runs again alone, so do not

@@ -5,7 +5,6 @@ from functools import partial
 from typing import Any
 from urllib.parse import quote, unquote
 
-from ._credentials import id_of
 from ._http import BODY_BYTES_MAX, Problem, Request, Response
 from ._incoming import Incoming
 from ._operations import Host
@@ -103,14 +102,8 @@ async def read(scope: Message, receive: Receive, bytes_max: int, native: Any) ->
         has_more = message.get("more_body", False)
         if len(body) > bytes_max:
             raise Problem(413, f"the body has more than {bytes_max} bytes")
-    headers = _headers(scope["headers"])
-    user_id = _user_id(scope) if "idempotency-key" in headers else None
-    return Request(headers, bytes(body), (scope.get("client") or [None])[0], native, user_id)
-
-
-def _user_id(scope: Message) -> str | None:
-    """Starlette has these as `request.user` and `request.state.user`."""
-    return id_of(scope.get("user")) or id_of(scope.get("state", {}).get("user"))
+    query = scope.get("query_string", b"").decode("latin-1")
+    return Request(_headers(scope["headers"]), bytes(body), (scope.get("client") or [None])[0], native, query)
 
 
 async def _hang_up(receive: Receive) -> bool:

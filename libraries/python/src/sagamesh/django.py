@@ -8,7 +8,6 @@ from contextlib import (
     contextmanager,
     nullcontext,
 )
-from dataclasses import replace
 from functools import partial
 from typing import Any, TypeAlias
 
@@ -29,7 +28,6 @@ from ._adapter import Adapter
 from ._address import configured_url, for_libpq, password_file, with_defaults
 from ._batch import keep_alone
 from ._connections import screening, text_of
-from ._credentials import id_of
 from ._database import drive
 from ._django_recording import record_requests
 from ._django_threads import in_spare_thread
@@ -266,7 +264,7 @@ def urls(service: Registry[Any], *, decorators: Sequence[Callable[[Any], Any]] =
     """The sidecar's routes and the operations, for the root `urlpatterns`. Call it after the handlers are declared.
 
     `CsrfViewMiddleware` and `LoginRequiredMiddleware` let the sidecar pass, and apply to operations. Under WSGI, a
-    client that waits for an outcome holds a worker. An `Idempotency-Key` belongs to `request.user`.
+    client that waits for an outcome holds a worker.
 
     Args:
         decorators: Wrap each operation's async view, outermost first, such as `login_required` or `csrf_exempt`. The
@@ -298,11 +296,7 @@ def _view(service: Registry[Any], operations: dict[str, Operation]) -> Any:
         operation = operations[request.method]
         if (operation.batch or 1) > 1:
             keep_alone(operation, "under Django's URLs, each request has its own thread and connection")
-        received = _receive(request)
-        if "idempotency-key" in received.headers and hasattr(request, "user"):
-            # Django loads the user when it is first read.
-            received = replace(received, user_id=await sync_to_async(lambda: id_of(request.user))())
-        return _send(await Invocation(service, operation, parameters, received, _HOST).respond())
+        return _send(await Invocation(service, operation, parameters, _receive(request), _HOST).respond())
 
     return view
 
@@ -316,7 +310,7 @@ def _owning_its_transaction(view: Any) -> Any:
 
 def _receive(request: HttpRequest) -> Request:
     headers = {name.lower(): value for name, value in request.headers.items()}
-    return Request(headers, request.body, request.META.get("REMOTE_ADDR"), request)
+    return Request(headers, request.body, request.META.get("REMOTE_ADDR"), request, request.META.get("QUERY_STRING", ""))
 
 
 def _send(response: Response) -> HttpResponse:

@@ -16,7 +16,7 @@ from .asgi import _hang_up, read
 __all__ = ["mount"]
 
 _HEADERS = {
-    "Idempotency-Key": "A request that is repeated with its key gets the first reply, and has no second effect.",
+    "Idempotency-Key": "A random UUID. A request that is repeated with it gets the first reply, and no second effect.",
     "Prefer": "With `wait=N`, the reply is the outcome, if that is known within N seconds.",
 }
 
@@ -25,8 +25,6 @@ def mount(
     app: FastAPI, service: Registry[Any], *, prefix: str = "", dependencies: Sequence[params.Depends] = ()
 ) -> None:
     """Adds the sidecar's routes and the operations. Call it after the handlers are declared.
-
-    An `Idempotency-Key` belongs to `request.user`, or else to what a dependency has left in `request.state.user`.
 
     Args:
         prefix: Comes before the path of each operation.

@@ -1,16 +1,13 @@
 """Mounts a service into a Flask application."""
 
 from collections.abc import Callable, Iterable, Sequence
-from dataclasses import replace
-from importlib import import_module
 from typing import Any
 from wsgiref.types import StartResponse, WSGIEnvironment
 
-from flask import Flask, Response, g, request
+from flask import Flask, Response, request
 from werkzeug.exceptions import HTTPException, RequestEntityTooLarge
 
 from . import _http
-from ._credentials import id_of
 from ._guests import watch_sqlalchemy
 from ._handlers import PLACEHOLDER, Operation
 from ._operations import Host, Invocation
@@ -28,8 +25,6 @@ def mount(
 
     Every handler runs in an application context of its own. There, `db.session` of Flask-SQLAlchemy joins the
     handler's transaction if the adapter has `db.engine`, and otherwise a write on it fails.
-
-    An `Idempotency-Key` belongs to Flask-Login's `current_user`, or else to `g.user`.
 
     Args:
         prefix: Comes before the path of each operation.
@@ -58,11 +53,10 @@ def mount(
 
 def _view(app: Flask, service: Registry[Any], operation: Operation) -> Callable[..., Response]:
     def view(**path: str) -> Response:
-        user_id = _user_id(app) if "idempotency-key" in request.headers else None
         _release_session(app)
 
         async def answer(received: _http.Request, host: Host) -> _http.Response:
-            return await Invocation(service, operation, path, replace(received, user_id=user_id), host).respond()
+            return await Invocation(service, operation, path, received, host).respond()
 
         handled = (it for it in app.error_handler_spec[None][None] if it is not Exception)
         host = Host(answered_errors=(HTTPException, *handled))
@@ -80,8 +74,3 @@ def _release_session(app: Flask) -> None:
         from ._guest_sessions import release_if_only_read
 
         release_if_only_read(extension.session())
-
-
-def _user_id(app: Flask) -> str | None:
-    logged_in = id_of(import_module("flask_login").current_user) if hasattr(app, "login_manager") else None
-    return logged_in or id_of(g.get("user"))

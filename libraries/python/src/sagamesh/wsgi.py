@@ -82,7 +82,8 @@ class RecordRequests:
 
 
 def answer_with(answer: Answer, environ: WSGIEnvironment, body: bytes, host: Host, native: Any) -> Response:
-    return _wait_for(answer(Request(_headers(environ), body, environ.get("REMOTE_ADDR"), native), host))
+    request = Request(_headers(environ), body, environ.get("REMOTE_ADDR"), native, environ.get("QUERY_STRING", ""))
+    return _wait_for(answer(request, host))
 
 
 def _read(environ: WSGIEnvironment, bytes_max: int) -> bytes:

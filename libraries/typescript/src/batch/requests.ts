@@ -85,7 +85,7 @@ async function runTogether<Db>(registry: Registry<Db>, members: [Member<Db>, ...
     for (const [index, member] of members.entries()) {
       const lost = error instanceof LostCommit && handled[index]?.outcome ? error : undefined;
       // Without a key, another run could not find out whether the commit has succeeded.
-      if (lost && !member.request.hasKey) member.answer(Promise.reject(lost));
+      if (lost && !member.request.replyKey) member.answer(Promise.reject(lost));
       else void runAlone(member, lost);
     }
     return error instanceof Outage || error instanceof Busy ? undefined : "failed";

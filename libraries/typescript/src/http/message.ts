@@ -6,7 +6,7 @@ import type { Socket } from "node:net";
 import { Problem } from "../reply.ts";
 
 export interface Request {
-  readonly message: Pick<IncomingMessage, "headers"> & { socket: Partial<Socket> };
+  readonly message: Pick<IncomingMessage, "headers" | "url"> & { socket: Partial<Socket> };
   /** The web framework's own request. */
   readonly raw: unknown;
   /** The body's bytes, as they arrive. */

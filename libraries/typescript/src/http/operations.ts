@@ -3,6 +3,7 @@
 import { submit } from "../batch/requests.ts";
 import { BUILD } from "../build.ts";
 import type { Context } from "../effects.ts";
+import { deriveReplyKey } from "../encryption.ts";
 import { BadKey, Reject, RetryAfter } from "../errors.ts";
 import { Busy, LostCommit, Outage, serverError } from "../failure.ts";
 import { explain, fieldErrors } from "../json.ts";
@@ -12,7 +13,6 @@ import type { Registry } from "../registry.ts";
 import { Problem } from "../reply.ts";
 import { redact } from "../secrets.ts";
 import { traced } from "../trace.ts";
-import { digest, userIdOf } from "./credentials.ts";
 import { header, json, parseJson, readBody, type Request, type Response } from "./message.ts";
 import { BODY_BYTES_MAX } from "./record.ts";
 
@@ -26,29 +26,28 @@ function parseInput<Db>(operation: Operation<Db>, submission: Submission) {
   return { body: body.data, path: path ? path.data : submission.path };
 }
 
-/** Throws a problem if the body or the path is invalid. Only a request with an `Idempotency-Key` needs its `head`. */
+/** Throws a problem if the body or the path is invalid. A request with an `Idempotency-Key` needs its `query`. */
 export async function accept<Db>(
   registry: Registry<Db>,
   operation: Operation<Db>,
   submission: Submission,
-  head?: RequestHead,
+  query = "",
 ): Promise<Accepted<Db>> {
   const { name, route, options } = operation;
   const unused = [parseInput(operation, submission)];
   const { json, removed } = redact(operation.secrets(), { "mesh.path": submission.path, "mesh.body": submission.body });
   const key = submission.idempotency_key;
-  const caller = head && key !== undefined ? await identify(operation, head, key, removed) : {};
   const fields = { operation: name, route, recorded: options.recorded ?? true, ...submission, ...BUILD };
   const unscopedClaim = removed.length > 0 ? JSON.stringify({ ...fields, recorded: false }) : undefined;
   const redacted = unscopedClaim === undefined ? undefined : (JSON.parse(json) as Record<string, unknown>);
   const input = redacted && { path: redacted["mesh.path"], body: redacted["mesh.body"] };
-  const claim = JSON.stringify({ ...fields, ...input, ...caller });
+  const claim = JSON.stringify({ ...fields, ...input });
   return {
     database: registry.database(),
     hint: registry.hint,
     operation,
     context: submission.context,
-    hasKey: key !== undefined,
+    replyKey: key === undefined ? undefined : await deriveReplyKey(name, key, query, removed),
     claim,
     unscopedClaim,
     // Zod passes some values on without a copy, so the first run may have changed `submission`.
@@ -56,18 +55,12 @@ export async function accept<Db>(
   };
 }
 
-async function identify<Db>(
-  { name, options }: Operation<Db>,
-  head: RequestHead,
-  key: string,
-  secrets: [string, string][],
-): Promise<Pick<Submission, "user_id" | "credentials">> {
-  const user = options.user ? await options.user(head) : userIdOf(head.raw);
-  if (typeof user === "object" && user !== null) throw new TypeError(`\`user\` of ${name} must return an id`);
-  const user_id = user?.toString();
-  // A key may be quoted, and is the same key then.
-  const salt = name + key.replace(/["\\\s]/g, "");
-  return { user_id, credentials: await digest(salt, user_id === undefined ? head.headers : {}, secrets) };
+async function nameCaller<Db>({ name, options }: Operation<Db>, head: RequestHead): Promise<string | undefined> {
+  const user = await options.user?.(head);
+  if (typeof user !== "string" && typeof user !== "number" && user !== undefined && user !== null) {
+    throw new TypeError(`\`user\` of ${name} must return a string, a number or nothing`);
+  }
+  return user?.toString();
 }
 
 export function render({ reply, replayed }: Executed, headers: Record<string, string> = {}): Response {
@@ -169,7 +162,7 @@ export async function serveOperation<Db>(
   parameters: () => Record<string, string>,
   request: Request,
 ): Promise<Response> {
-  const { headers } = request.message;
+  const { headers, url = "" } = request.message;
   let given: unknown;
   try {
     const bytes = await readBody(request, BODY_BYTES_MAX);
@@ -179,9 +172,11 @@ export async function serveOperation<Db>(
     const head = { headers, path, raw: request.raw };
     const context = (await operation.options.context?.(head)) ?? {};
     const idempotency_key = header(request, "idempotency-key");
+    const user_id = idempotency_key === undefined ? undefined : await nameCaller(operation, head);
+    const query = /\?(.*)/s.exec(url)?.[1];
     const executed = await traced("request", operation.name, headers as object, async (traceparent) => {
-      const submission = { path, body, context, idempotency_key, traceparent };
-      return submit(await accept(registry, operation, submission, head), bytes.length);
+      const submission = { path, body, context, idempotency_key, user_id, traceparent };
+      return submit(await accept(registry, operation, submission, query), bytes.length);
     });
     const preferred = waitSeconds(header(request, "prefer") ?? "");
     const key = executed.reply.awaiting;

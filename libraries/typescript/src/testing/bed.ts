@@ -153,7 +153,7 @@ export class TestBed<Db> {
       throw new Error(`${registry.service} has no operation for ${line}; it has: ${routes.join(", ") || "none"}`);
     }
     const given = Object.entries(headers).map(([name, value]) => [name.toLowerCase(), value]);
-    const message = { headers: { "content-type": "application/json", ...Object.fromEntries(given) }, socket: {} };
+    const message = { url, headers: { "content-type": "application/json", ...Object.fromEntries(given) }, socket: {} };
     const response = await serve({ message, raw: message, body: [Buffer.from(JSON.stringify(body) ?? "")] });
     if (errors.length > 0) throw errors[0];
     return Object.assign(new Published(registry.service, committed.effects), response, {

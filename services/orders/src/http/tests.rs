@@ -114,7 +114,8 @@ async fn any_request_body_succeeds_or_gets_a_client_error() {
 #[tokio::test]
 async fn a_repeated_key_places_one_order() {
     let (_database, bed, caller) = served().await;
-    let send = |body: Value| caller.request("POST", "/orders").header("idempotency-key", "k1").json(&body).send();
+    let key = uuid::Uuid::new_v4().to_string();
+    let send = |body: Value| caller.request("POST", "/orders").header("idempotency-key", &key).json(&body).send();
     let first = send(draft()).await.unwrap();
     assert!(!first.headers().contains_key("idempotency-replayed"));
     let second = send(draft()).await.unwrap();

@@ -89,9 +89,10 @@ async fn deposits_add_up_and_their_key_counts_once() {
     let (_database, _bed, caller) = served().await;
     open(&caller).await;
     assert_eq!(post(&caller, &deposits(), json!({ "amount": 500 }), StatusCode::OK).await["balance"], 500);
+    let key = uuid::Uuid::new_v4().to_string();
     for _ in 0..3 {
         let request =
-            caller.request("POST", &deposits()).header("idempotency-key", "d1").json(&json!({ "amount": 250 }));
+            caller.request("POST", &deposits()).header("idempotency-key", &key).json(&json!({ "amount": 250 }));
         assert_eq!(read(request.send().await.unwrap(), StatusCode::OK).await["balance"], 750);
     }
     let account = get(&caller, &format!("/accounts/{CUSTOMER}"), StatusCode::OK).await;

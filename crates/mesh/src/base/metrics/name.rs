@@ -117,7 +117,7 @@ metrics! {
     HttpRequests: Histogram "http_request_seconds" ["operation", "status"]
         "Seconds from the head of a request to the head of its reply";
     IdempotentRequests: Counter "http_idempotency_total" ["operation", "outcome"]
-        "Requests with an Idempotency-Key: fresh, replayed, in_progress or mismatch";
+        "Requests with an Idempotency-Key: fresh, replayed, in_progress, mismatch or withheld";
     PoolWait: Histogram "database_pool_wait_seconds" []
         "Seconds that a transaction waited for a connection";
     PoolConnections: Gauge "database_pool_connections" ["state"]

@@ -26,7 +26,6 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use crate::base::context::ServiceContext;
-use crate::base::isolation::Isolation;
 use crate::base::metrics;
 use crate::outbox::handover::Committed;
 use crate::outbox::joining::{Joining, KeyRole, Way};
@@ -139,11 +138,6 @@ impl Tx {
     ) -> sqlx::Result<Self> {
         let session = database.begin(Alone::of(context).reaction, context).await?;
         Ok(Self::around(session, database, context, name, Origin::from(cause)))
-    }
-
-    /// Whether the application is known to have chosen `read committed`, where each statement has a fresh snapshot.
-    pub(crate) fn is_known_as_read_committed(&self) -> bool {
-        self.context.isolation.get() == Some(&Isolation::ReadCommitted)
     }
 
     fn around(inner: Session, database: &Database, context: &Arc<ServiceContext>, name: &str, origin: Origin) -> Self {

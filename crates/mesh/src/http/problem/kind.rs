@@ -17,6 +17,8 @@ pub(in crate::http) enum ProblemType {
     Conflict,
     /// The first request with this idempotency key has not ended.
     RequestInProgress,
+    /// The request with this idempotency key is done, perhaps for another caller.
+    ReplyWithheld,
     /// The body, or an event that it causes, is too large.
     TooLarge,
     /// The body's content type or encoding is not supported.
@@ -44,6 +46,7 @@ impl ProblemType {
             Self::Timeout => "timeout",
             Self::Conflict => "conflict",
             Self::RequestInProgress => "request-in-progress",
+            Self::ReplyWithheld => "reply-withheld",
             Self::TooLarge => "too-large",
             Self::MediaType => "media-type",
             Self::Invalid => "invalid",

@@ -245,7 +245,8 @@ async fn a_tenant_waits_for_its_payment_which_ends_the_deadline() -> anyhow::Res
     tokio::spawn(axum::serve(listener, bed.router()?).into_future());
     let body = json!({ "trip_id": Uuid::from_u128(2), "cents": 900 });
     let post = |path: &str| reqwest::Client::new().post(format!("http://{address}{path}")).json(&body);
-    let pay = || post("/payments").header("x-tenant", "acme").header("idempotency-key", "k");
+    let key = Uuid::new_v4().to_string();
+    let pay = || post("/payments").header("x-tenant", "acme").header("idempotency-key", &key);
 
     assert_eq!(post("/webhooks/paid").send().await?.status(), 409);
     assert_eq!(pay().send().await?.json::<String>().await?, "pending");

@@ -63,7 +63,8 @@ async fn a_tenant_waits_for_its_report() -> anyhow::Result<()> {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await?;
     let url = format!("http://{}/reports", listener.local_addr()?);
     tokio::spawn(axum::serve(listener, bed.router()?).into_future());
-    let request = |tenant| reqwest::Client::new().post(&url).header("idempotency-key", "k").header("x-tenant", tenant);
+    let key = uuid::Uuid::new_v4().to_string();
+    let request = |tenant| reqwest::Client::new().post(&url).header("idempotency-key", &key).header("x-tenant", tenant);
 
     assert_eq!(request("a b").send().await?.status(), 400);
     assert_eq!(request("acme").send().await?.status(), 202);

@@ -5,7 +5,7 @@ use std::time::Duration;
 use envelope::Event;
 use sagamesh::clock::{Clock, System};
 use sagamesh::config::Config;
-use sagamesh::http::{NoBody, Operation, Problem, Reply};
+use sagamesh::http::{NoBody, Operation, Problem, Reply, RequestHead};
 use sagamesh::testing::{Running, message};
 use sagamesh::{
     DeferError, Failure, Handled, Progress, Received, Redo, Replay, Service, StoredEvent, Subscriber, Timer, Tx,
@@ -94,6 +94,10 @@ impl Operation for Open {
         book(tx, id, 100).await?;
         tx.publish(&Opened { id, n: 100 })?;
         Ok(Reply::ok(&id))
+    }
+
+    fn user(&self, _: &RequestHead) -> Result<Option<String>, Problem> {
+        Ok(Some("ada".to_owned()))
     }
 }
 

@@ -27,8 +27,9 @@ await test("a flight that is booked after the deadline is undone", () => {
 await test("a request that is repeated with its key begins no second trip", async (t) => {
   const bed = await TestBed.start(service);
   t.after(() => bed.stop());
-  const first = await bed.request("POST /trips", wish, { "Idempotency-Key": "trip-1" });
-  const second = await bed.request("POST /trips", wish, { "Idempotency-Key": "trip-1" });
+  const headers = { "Idempotency-Key": randomUUID() };
+  const first = await bed.request("POST /trips", wish, headers);
+  const second = await bed.request("POST /trips", wish, headers);
   assert.deepEqual(first.published(TripRequested), [first.body]);
   assert.deepEqual([second.body, second.publishedNames], [first.body, []]);
 });

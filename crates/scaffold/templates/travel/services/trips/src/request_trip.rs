@@ -10,7 +10,7 @@ pub struct NewTrip {
     seats: NonZeroU8,
 }
 
-/// `POST /trips`. A request that is repeated with its `Idempotency-Key` gets the first reply, and no second trip.
+/// `POST /trips`. A request that is repeated with its `Idempotency-Key`, a random UUID, gets the first reply, and no second trip.
 #[operation("request-trip", publishes![TripRequested])]
 pub async fn request_trip(tx: &mut Tx, body: NewTrip) -> Result<Reply, Problem> {
     let NewTrip { traveller, flight, seats } = body;
