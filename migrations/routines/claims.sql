@@ -340,15 +340,3 @@ returns table (is_settled boolean, is_claimed_alone boolean, content bigint, has
     left join lateral (select i.no_effect is distinct from 'dead_letter', i.is_claimed_alone, i.content from mesh.inbox i
                        where i.event_id = claim_state.event_id and i.subscriber = claim_state.subscriber offset 0) as claim on true
 $$;
-
-create or replace function mesh.look_up(event_ids uuid[], subscribers text[], keys text[])
-returns table (is_settled boolean, has_dead_letter boolean, is_rebuilding boolean, server text) language sql as $$
-    select is_settled, has_dead_letter, is_rebuilding, server from mesh.look_up_claims(event_ids, subscribers, keys)
-$$;
-comment on function mesh.look_up is 'Unused, except by the sidecar of 0.5.0';
-
-create or replace function mesh.delivery_state(event_id uuid, subscriber text, key text)
-returns table (is_settled boolean, has_dead_letter boolean) language sql stable as $$
-    select is_settled, has_dead_letter from mesh.claim_state(event_id, subscriber, key)
-$$;
-comment on function mesh.delivery_state is 'Unused, except by a query that is running during the upgrade from 0.5.0';

@@ -116,7 +116,7 @@ pub struct Details {
     /// The event ids of the first dead letters that wait behind it.
     #[serde(default)]
     pub behind: Vec<Uuid>,
-    /// False only from a service of 0.5.0 or earlier, once the delivery has expired from its inbox.
+    /// Always true. The tools of 0.6.0 require the field.
     pub can_be_redriven: bool,
 }
 
@@ -157,7 +157,7 @@ pub struct Preview {
     pub discarded: usize,
     /// Selected and already settled.
     pub already_settled: usize,
-    /// Selected and refused for their age, which only a service of 0.5.0 or earlier does.
+    /// Always 0. The tools of 0.6.0 require the field.
     pub too_old: usize,
     /// Selected and refused, because this build lacks their subscriber.
     pub unknown_subscribers: BTreeMap<String, usize>,

@@ -36,8 +36,7 @@ pub struct Preview {
     pub latest: Option<Rebuild>,
     /// The messages that were deleted from within the stream.
     pub gaps: Gaps,
-    /// The subscribers that the rebuild feeds. A replica of 0.5.0 lists none, and feeds the named one only.
-    #[serde(default)]
+    /// The subscribers that the rebuild feeds.
     pub subscribers: Vec<String>,
 }
 

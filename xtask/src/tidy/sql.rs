@@ -21,12 +21,9 @@ pub(super) const CURSOR_FILES: [&str; 2] =
 /// The crate that starts and inspects test servers, which may lower their durability.
 pub(super) const SERVERS_OF_TESTS: &str = "crates/testkit/";
 
-/// The routine that passes a stricter `synchronous_commit` on to a shared commit of 0.5.0, and its migrations.
-const RAISES_DURABILITY: [&str; 3] = [
-    "migrations/routines/batches.sql",
-    "migrations/mesh/0028_durability.sql",
-    "migrations/mesh/0035_library_batches.sql",
-];
+/// The released migrations of a routine that only ever raised `synchronous_commit`.
+const RAISES_DURABILITY: [&str; 2] =
+    ["migrations/mesh/0028_durability.sql", "migrations/mesh/0035_library_batches.sql"];
 
 /// The sources whose statements have to be checked at compile time.
 pub(super) const RUNTIME: &str = "crates/mesh/src/";

@@ -124,11 +124,7 @@ impl<I: Inbox> Reader<I> {
     async fn run(self, wanted: watch::Receiver<Instant>, started_at: Instant) {
         let subscribers: Vec<&'static str> = self.registry.iter().map(|subscriber| subscriber.name()).collect();
         let keep_order = self.delivery.inbox.keep_key_order(&subscribers, &self.delivery.order_setting);
-        tokio::join!(
-            self.read_when_wanted(wanted, started_at),
-            keep_order,
-            self.delivery.review_unread(&self.registry)
-        );
+        tokio::join!(self.read_when_wanted(wanted, started_at), keep_order);
     }
 
     async fn read_when_wanted(&self, mut wanted: watch::Receiver<Instant>, mut valid_until: Instant) {

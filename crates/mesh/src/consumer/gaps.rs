@@ -211,11 +211,7 @@ impl<I: Inbox> Watcher<I> {
         }
         let report = self.stream.report().await?;
         let config = report["config"].as_object().context("the stream reports no configuration")?;
-        if retention::settled(config, self.context.name).is_some_and(|known| known.start <= start && end <= known.end) {
-            return Ok(true);
-        }
-        // A replica of 0.5.0 records no position, and only one without a gap pulls otherwise.
-        Ok(self.position.is_none() && self.stream.consumer().await?.is_some_and(|info| info.num_waiting > 0))
+        Ok(retention::settled(config, self.context.name).is_some_and(|known| known.start <= start && end <= known.end))
     }
 
     fn hold(&mut self, gap: Gap) {

@@ -94,12 +94,6 @@ pub(crate) trait Inbox: Clone + Debug + Send + Sync + 'static {
     /// that it waited for, it runs by itself.
     fn replace_unread(&self, subscriber: &str, readable: &Incoming) -> impl Future<Output = Result<(), Outage>> + Send;
 
-    /// Some of the messages that an earlier release has parked for lack of an upcast, without looking for another version.
-    fn unreviewed(&self, subscriber: &str) -> impl Future<Output = Result<Vec<Arc<Incoming>>, Outage>> + Send;
-
-    /// Takes a dead letter out of the [`unreviewed`](Self::unreviewed) ones.
-    fn mark_as_reviewed(&self, event_id: Uuid, subscriber: &str) -> impl Future<Output = Result<(), Outage>> + Send;
-
     /// Claims the delivery, runs the handler, settles the delivery.
     fn run(
         self,

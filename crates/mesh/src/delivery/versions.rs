@@ -10,20 +10,13 @@ use std::time::Duration;
 use envelope::DecodeError;
 
 use super::{
-    Delivery, ErasedSubscriber, Inbox, Incoming, Outage, ParkReason, Registry, Retry, RetryCause, Setback, Verdict,
-    reporting,
+    Delivery, ErasedSubscriber, Inbox, Incoming, Outage, ParkReason, Retry, RetryCause, Setback, Verdict, reporting,
 };
 use crate::base::clock::jittered;
 use crate::nats::stream::{Stream, StreamError};
 
-/// The reason of a dead letter whose event has only an older version than its subscriber reads.
-pub(crate) const NO_UPCAST: &str = "no_upcast";
-
-/// That reason in releases up to 0.5.0, which do not look for another version.
-pub(crate) const UNREVIEWED: &str = "no_lift";
-
-/// The reasons of the dead letters that a readable version releases.
-pub(crate) const UNREAD: [&str; 3] = [NO_UPCAST, UNREVIEWED, "newer_version"];
+/// The reasons of the dead letters that a readable version releases. Releases before 0.6.0 stored `no_lift` for `no_upcast`.
+pub(crate) const UNREAD: [&str; 3] = ["no_upcast", "no_lift", "newer_version"];
 
 /// The delay before a message of a newer version is checked again.
 const NEWER_VERSION_DELAY: Duration = Duration::from_secs(5);
@@ -36,9 +29,6 @@ const NEXT_VERSION_DELAY: Duration = Duration::from_millis(100);
 /// The versions of an event are written by one transaction, so a search ends after this many messages, or this much later.
 const SEARCH_MAX: u64 = 256;
 const SEARCH_WITHIN: Duration = Duration::from_secs(10);
-
-/// How often a replica looks for the dead letters that an earlier release makes of dual-published events.
-const REVIEW_EVERY: Duration = Duration::from_secs(2);
 
 /// Finds the same event in a version that the subscriber reads, for a message in a version that it does not read.
 pub(crate) async fn find_readable<C>(
@@ -156,34 +146,5 @@ impl<I: Inbox> Delivery<I> {
         let error = DecodeError::NoLift { from: got };
         let outcome = Setback::Parked(ParkReason::Undecodable(error.reason()), error.to_string());
         self.dead_letter(subscriber.name(), incoming, 0, &outcome).await
-    }
-
-    /// Releases what replicas of 0.5.0 and earlier park during a rollout. Given both versions of an event, such a replica parks
-    /// the one that it cannot read, and takes the other for a duplicate. Returns at once unless a subscriber lacks an upcast.
-    pub(crate) async fn review_unread(&self, registry: &Registry<I::Context>) {
-        let lacks_upcast =
-            |it: &&Arc<dyn ErasedSubscriber<I::Context>>| it.reads().len() < usize::from(it.event_type().major);
-        let subscribers = Vec::from_iter(registry.iter().filter(lacks_upcast));
-        if subscribers.is_empty() {
-            return;
-        }
-        loop {
-            for subscriber in &subscribers {
-                if let Err(error) = self.review_unread_of(&***subscriber).await {
-                    tracing::debug!(%error, "the dead letters of an earlier release could not be reviewed yet");
-                }
-            }
-            tokio::time::sleep(REVIEW_EVERY).await;
-        }
-    }
-
-    async fn review_unread_of(&self, subscriber: &dyn ErasedSubscriber<I::Context>) -> Result<(), Outage> {
-        for unread in self.inbox.unreviewed(subscriber.name()).await? {
-            if let Some(readable) = self.readable_version(subscriber, &unread).await? {
-                self.inbox.replace_unread(subscriber.name(), &readable).await?;
-            }
-            self.inbox.mark_as_reviewed(unread.id(), subscriber.name()).await?;
-        }
-        Ok(())
     }
 }

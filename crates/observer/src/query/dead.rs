@@ -159,7 +159,7 @@ impl Observer {
         }
         // The history is read second, so that it has the redrive of a dead letter that is gone.
         let (history, pauses) = tokio::join!(self.history(service, Subject::Letter(id)), self.pauses(service));
-        let mut acts = history?.unwrap_or_default();
+        let mut acts = history?;
         acts.reverse();
         let mut shown = match shown {
             Ok(shown) => shown,

@@ -102,12 +102,10 @@ impl Observer {
     /// Completes what `explain` has said. It names no dead letter and no discard, and without a database no redrive.
     async fn acts(&self, service: &str, events: Vec<Uuid>, explained: &Deliveries) -> Result<Vec<LetterAct>, Error> {
         let mut acts = explained.acts.clone();
-        if (!acts.is_empty() || self.heartbeats.lacks_database(service))
-            && let Some(mut history) = self.history(service, Subject::Events(events)).await?
-        {
+        if !acts.is_empty() || self.heartbeats.lacks_database(service) {
+            acts = self.history(service, Subject::Events(events)).await?;
             // A delivery that only followed a dead letter has no failed attempt.
-            history.retain(|act| ["redriven", "failed"].contains(&&*act.outcome) && act.failed_attempts != Some(0));
-            acts = history;
+            acts.retain(|act| ["redriven", "failed"].contains(&&*act.outcome) && act.failed_attempts != Some(0));
         }
         let discarded = explained.states.iter().filter(|(_, delivery)| delivery.state == "discarded");
         let asked =

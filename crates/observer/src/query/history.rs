@@ -19,13 +19,10 @@ use crate::view::{DeadLetter, DeadLetterDetail, LetterAct, Time};
 const READ_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Observer {
-    /// The latest operation first. `None` from a service of 0.5.0, which refuses the request.
-    pub(super) async fn history(&self, service: &str, subject: Subject) -> Result<Option<Vec<LetterAct>>, Error> {
-        match self.ask(service, &HistoryRequest { history_of: subject }).await {
-            Ok(History { entries }) => Ok(Some(entries.into_iter().map(|entry| of_entry(service, entry)).collect())),
-            Err(Error::Refused(_)) => Ok(None),
-            Err(error) => Err(error),
-        }
+    /// The latest operation first.
+    pub(super) async fn history(&self, service: &str, subject: Subject) -> Result<Vec<LetterAct>, Error> {
+        let History { entries } = self.ask(service, &HistoryRequest { history_of: subject }).await?;
+        Ok(entries.into_iter().map(|entry| of_entry(service, entry)).collect())
     }
 
     /// The observer's own copies of the events of these acts, as far as it can read them.

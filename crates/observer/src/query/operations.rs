@@ -129,7 +129,7 @@ impl Observer {
     pub async fn operation(&self, caller: &Caller, service: &str, id: Uuid) -> Result<Operation, Error> {
         caller.require_operator()?;
         let operation: Operation = self.ask_as(service, &ShowRequest { operation_id: id }).await?;
-        let mut acts = self.history(service, Subject::Operation(id)).await?.unwrap_or_default();
+        let mut acts = self.history(service, Subject::Operation(id)).await?;
         acts.truncate(MEMBERS_SHOWN);
         let rows = self.events_of(&acts).await;
         let events = Vec::from_iter(rows.iter().filter_map(|row| Some((row.flow_id, row.metadata()?))));

@@ -12,7 +12,7 @@ pub(super) fn required(reason: &str) -> Result<&str, Error> {
     }
 }
 
-/// The same, for a reason that may be empty. A service of 0.5.0 would cut a long one without a word.
+/// The same, for a reason that may be empty.
 pub(super) fn optional(reason: &str) -> Result<&str, Error> {
     let reason = reason.trim();
     let length = reason.chars().count();

@@ -65,7 +65,8 @@ impl Observer {
                 revision: Some(current.revision),
             };
             let seen = current.revision;
-            match self.send_pause(service, request.paused, order).await {
+            let change = if request.paused { Change::Pause(order) } else { Change::Resume(order) };
+            match self.ask(service, &change).await {
                 Err(Error::Refused(why)) => {
                     current = self.subscriber(service, name).await?;
                     if current.revision == seen {
@@ -80,22 +81,6 @@ impl Observer {
             return Ok(current);
         }
         Err(Error::Refused(overtaken(&current)))
-    }
-
-    async fn send_pause(
-        &self,
-        service: &str,
-        paused: bool,
-        order: subscriber::PauseRequest,
-    ) -> Result<Subscriber, Error> {
-        let change = if paused { Change::Pause } else { Change::Resume };
-        match self.ask(service, &change(order.clone())).await {
-            // A service of 0.5.0 cannot compare revisions itself, which leaves the comparison that was made a moment ago.
-            Err(Error::Refused(why)) if why.contains("unknown field `revision`") => {
-                self.ask(service, &change(subscriber::PauseRequest { revision: None, ..order })).await
-            }
-            sent => sent,
-        }
     }
 }
 

@@ -108,7 +108,7 @@ pub struct DeadLetterDetail {
     pub body: String,
     /// Deliveries of the same key that are parked behind it.
     pub behind_count: u64,
-    /// False when it is older than the inbox remembers.
+    /// False once its service no longer has it.
     pub can_be_redriven: bool,
     /// Whether personal values are masked for this caller.
     pub masked: bool,
@@ -124,7 +124,7 @@ pub struct DeadLetterDetail {
 pub struct LetterAct {
     /// The service that had the dead letter.
     pub service: String,
-    /// Its number in that service. A service of 0.5.0 does not report it for a redrive.
+    /// Its number in that service.
     pub id: Option<i64>,
     /// The subscriber.
     pub subscriber: String,
@@ -219,7 +219,7 @@ pub struct Preview {
     pub discarded: u64,
     /// Left out because they are settled.
     pub already_settled: u64,
-    /// Left out because the inbox no longer remembers them.
+    /// Always 0, because no dead letter is too old for a redrive.
     pub too_old: u64,
     /// Left out because an earlier one of their key cannot be redriven.
     pub blocked: u64,
@@ -269,7 +269,7 @@ pub struct Operation {
     /// The first ones that did not succeed.
     #[serde(default, alias = "troubles")]
     pub failures: Vec<OperationFailure>,
-    /// The first 20 that are done. A service of 0.5.0 does not report them.
+    /// The first 20 that are done.
     #[serde(skip_deserializing)]
     pub members: Vec<OperationMember>,
 }

@@ -228,14 +228,6 @@ impl Inbox for KvInbox {
         Ok(self.letters.release_unread(readable.id(), subscriber).await?)
     }
 
-    async fn unreviewed(&self, subscriber: &str) -> Result<Vec<Arc<Incoming>>, Outage> {
-        Ok(self.letters.unreviewed(subscriber).await?)
-    }
-
-    async fn mark_as_reviewed(&self, event_id: Uuid, subscriber: &str) -> Result<(), Outage> {
-        Ok(self.letters.mark_as_reviewed(event_id, subscriber).await?)
-    }
-
     async fn attempts(&self, event_id: Uuid, subscriber: &'static str) -> Result<Attempts, Outage> {
         let found = self.entries.get::<Entry>(&entry_key(event_id, subscriber)).await?;
         // Track the claim's age, so that an abandoned claim also lapses while its delivery waits for a permit.

@@ -1,7 +1,6 @@
 //! The inbox of a service with a database: the claim, the handler's effects and its events are one commit.
 
 use std::collections::HashSet;
-use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
@@ -92,14 +91,6 @@ impl Inbox for SqlInbox {
 
     async fn replace_unread(&self, subscriber: &str, readable: &Incoming) -> Result<(), Outage> {
         self.ask(dead_letter::unread::replace(&self.pool, subscriber, readable)).await
-    }
-
-    async fn unreviewed(&self, subscriber: &str) -> Result<Vec<Arc<Incoming>>, Outage> {
-        self.ask(dead_letter::unread::unreviewed(&self.pool, subscriber)).await
-    }
-
-    async fn mark_as_reviewed(&self, event_id: Uuid, subscriber: &str) -> Result<(), Outage> {
-        self.ask(dead_letter::unread::mark_as_reviewed(&self.pool, event_id, subscriber)).await
     }
 
     async fn run(self, execution: Execution<Letter>, mut handler: Box<dyn Prepared>) -> ExecutionEnd {

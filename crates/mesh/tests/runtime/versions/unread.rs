@@ -72,9 +72,9 @@ async fn only_an_event_without_a_readable_version_waits_for_an_upcast() {
     running.stop().await.unwrap();
 }
 
-/// A replica of 0.5.0 parks the older version with the reason `no_lift`, and acknowledges the newer one as a duplicate.
+/// A replica of 0.5.0 parked the older version with the reason `no_lift`, and acknowledged the newer one as a duplicate.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_an_earlier_release_parks_of_a_dual_published_event_runs_by_itself() {
+async fn a_redrive_runs_what_an_earlier_release_parked_of_a_dual_published_event() {
     let world = World::start().await;
     let [older, newer] = both_versions(1, 1);
     world.publish(&older, "older").await;
@@ -87,8 +87,8 @@ async fn what_an_earlier_release_parks_of_a_dual_published_event_runs_by_itself(
     world.until_acknowledged(3).await;
 
     execute(world.pool(), "update mesh.dead_letter set state = 'parked', reason = 'no_lift'").await;
-    world.until_count(EFFECTS, 1).await;
-    world.until_count(WITHOUT_UPCAST, 1).await;
+    let ended = Operator::of(&world).await.redrive(json!({}), 1).await;
+    assert_eq!(ended["outcomes"], json!({ "redriven": 1, "failed": 1 }), "{ended}");
     assert_eq!(effects(world.pool()).await, [60]);
     running.stop().await.unwrap();
 }

@@ -13,7 +13,7 @@ pub(super) type Preview = Received<Reply<dead::Preview>>;
 impl Preview {
     /// The number of selected dead letters that cannot be processed.
     fn refused(&self) -> usize {
-        self.content.too_old + self.content.blocked + self.content.unknown_subscribers.values().sum::<usize>()
+        self.content.blocked + self.content.unknown_subscribers.values().sum::<usize>()
     }
 }
 
@@ -39,7 +39,6 @@ impl fmt::Display for Preview {
             (set.included, "of them included as earlier or later deliveries of the same keys"),
             (set.discarded, "of them discarded before"),
             (set.already_settled, settled),
-            (set.too_old, "too old for this service's release: upgrade it"),
             (set.blocked, "blocked by a dead letter of the same key that cannot be redriven"),
         ] {
             if count > 0 {
@@ -90,28 +89,22 @@ mod tests {
     fn refused_or_excess_dead_letters_count_as_remaining() {
         let leave = |changes: Value| Previews(vec![preview(&json!({})), preview(&changes)]).leave_something();
         assert!(!leave(json!({ "included": 2, "discarded": 1, "already_settled": 3 })));
-        for left in [
-            json!({ "more": true }),
-            json!({ "too_old": 1 }),
-            json!({ "blocked": 1 }),
-            json!({ "unknown_subscribers": { "bill": 1 } }),
-        ] {
+        for left in [json!({ "more": true }), json!({ "blocked": 1 }), json!({ "unknown_subscribers": { "bill": 1 } })]
+        {
             assert!(leave(left.clone()), "{left}");
         }
     }
 
     #[test]
     fn a_preview_explains_included_and_excluded_dead_letters() {
-        let changes =
-            json!({ "included": 2, "already_settled": 1, "too_old": 1, "unknown_subscribers": { "bill": 4 } });
+        let changes = json!({ "included": 2, "already_settled": 1, "unknown_subscribers": { "bill": 4 } });
         let preview = preview(&changes);
         let expected = "\
 payments: 9 to redrive
   2 of them included as earlier or later deliveries of the same keys
   1 settled already
-  1 too old for this service's release: upgrade it
   4 of `bill`, which no running build has";
         assert_eq!(preview.to_string(), expected);
-        assert_eq!(preview.refused(), 5);
+        assert_eq!(preview.refused(), 4);
     }
 }

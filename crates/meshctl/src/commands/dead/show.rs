@@ -82,9 +82,6 @@ impl fmt::Display for Shown {
         if details.behind_count > 0 {
             writeln!(f, "  {} of the same key wait behind it", details.behind_count)?;
         }
-        if !details.can_be_redriven {
-            writeln!(f, "  too old to be redriven by this service's release: upgrade it")?;
-        }
         writeln!(f, "\nattempts:")?;
         for attempt in details.history.as_array().into_iter().flatten() {
             let build = attempt["build"].as_str().map(|build| format!(" in {}", Escaped(build))).unwrap_or_default();

@@ -1,7 +1,6 @@
 //! Reads dead letters by their event, and releases those whose [major version](crate::delivery::versions) their subscriber does not
 //! read. Their rerun finds the readable version in the stream.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use envelope::Timestamp;
@@ -9,8 +8,7 @@ use uuid::Uuid;
 
 use super::{Letter, Letters};
 use crate::delivery::Incoming;
-use crate::delivery::dead_letter::State;
-use crate::delivery::versions::{NO_UPCAST, UNREAD, UNREVIEWED};
+use crate::delivery::versions::UNREAD;
 use crate::handler::failure::Postponed;
 use crate::nats::bucket::{KvError, StoredEntry};
 
@@ -32,23 +30,6 @@ impl Letters {
         let Some(stored) = found.filter(|stored| UNREAD.contains(&stored.value.reason.as_str())) else { return Ok(()) };
         let released = Postponed { delay: Duration::ZERO, why: "the stream has a version that it reads".to_owned() };
         self.change(&stored.value.name(), |stored| stored.postponed(&released, 0)).await
-    }
-
-    pub(in crate::store::kv) async fn unreviewed(&self, subscriber: &str) -> Result<Vec<Arc<Incoming>>, KvError> {
-        let parked = self.0.read_all::<Letter>(&format!("{}.{subscriber}.>", State::Parked.as_str())).await?;
-        let mut unreviewed = Vec::new();
-        for stored in &parked {
-            if stored.value.reason == UNREVIEWED {
-                unreviewed.extend(self.read_message(stored).await?.map(Arc::new));
-            }
-        }
-        Ok(unreviewed)
-    }
-
-    pub(in crate::store::kv) async fn mark_as_reviewed(&self, event_id: Uuid, subscriber: &str) -> Result<(), KvError> {
-        let found = self.of_event(event_id, subscriber).await?;
-        let Some(stored) = found.filter(|stored| stored.value.reason == UNREVIEWED) else { return Ok(()) };
-        self.rewrite(&stored, &Letter { reason: NO_UPCAST.to_owned(), ..stored.again() }).await
     }
 
     async fn of_event(&self, event_id: Uuid, subscriber: &str) -> Result<Option<StoredEntry<Letter>>, KvError> {

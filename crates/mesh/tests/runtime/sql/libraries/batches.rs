@@ -56,16 +56,3 @@ async fn no_batch_has_two_steps_for_one_state() {
     claim(&mut tx, json!({ "step": { "saga": "s", "key": "k" } })).await;
     assert!(begin_batch(&mut tx).await.unwrap_err().starts_with("21000 "));
 }
-
-/// Without a survey, such a library gives up a batch whose handler may have changed the session.
-#[tokio::test]
-async fn a_library_of_the_previous_release_gets_batches_only_in_a_plain_schema() {
-    let database = database().await;
-    let begin = "select mesh.begin_batch($1)";
-    let mut tx = database.pool().begin().await.unwrap();
-    claim(&mut tx, json!({ "batch": 50 })).await;
-    let expected = json!({ "is_plain": true, "survey": null, "within_ms": 50, "states": null });
-    assert_eq!(call(&mut tx, begin, json!(true)).await.unwrap(), expected);
-    run(&mut tx, HISTORY).await.unwrap();
-    assert!(call(&mut tx, begin, json!(true)).await.unwrap_err().starts_with("55000 "));
-}
