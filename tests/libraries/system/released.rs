@@ -1,7 +1,7 @@
-//! A program on the libraries of a release runs beside today's sidecar, and then unchanged on today's libraries.
+//! A program on the libraries of the previous release runs beside today's sidecar, and then unchanged on today's libraries.
 //!
 //! `cargo xtask released data COMMIT` saves the release's libraries and probes in `tests/released-data`, through [`record`].
-//! Of the libraries before 0.5.0, only the files that their `sync` generated are kept.
+//! Of earlier libraries, only the files that their `sync` generated are kept.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -17,36 +17,33 @@ use crate::suite::{Adapter, PG, PSYCOPG, bursts, deliveries, orders, repairs, re
 
 /// Names the built checkout of a release, whose archives are then written before all are checked.
 const RECORD: &str = "RECORD_RELEASE";
+const RELEASE: &str = "be370f1";
 const SUBSCRIBERS: &str = "library/subscribers.toml";
 
 #[tokio::test]
 async fn a_released_typescript_program_runs_on_todays_sidecar_and_library() {
-    for archive in archives(Language::TypeScript).await {
-        let (probe, mut replica) = beside_todays_sidecar(Language::TypeScript, PG, &archive).await;
-        let folder = upgrade_library(&probe.project).await;
-        let files = ["tests/exports.ts", "tests/probe/pg.ts", "tests/probe/drizzle.ts"];
-        let settings = json!({ "extends": "./tsconfig.json", "include": [], "files": files });
-        probe.project.write("library/released.json", &settings.to_string());
-        succeeds(&probe.project, &folder, "tsc --project released.json").await;
-        bundle_probe(&probe.project, &folder, "pg").await;
-        goes_on_after_a_restart(&probe, &mut replica).await;
-    }
+    let archive = archive(Language::TypeScript).await;
+    let (probe, mut replica) = beside_todays_sidecar(Language::TypeScript, PG, &archive).await;
+    let folder = upgrade_library(&probe.project).await;
+    let files = ["tests/exports.ts", "tests/probe/pg.ts", "tests/probe/drizzle.ts"];
+    let settings = json!({ "extends": "./tsconfig.json", "include": [], "files": files });
+    probe.project.write("library/released.json", &settings.to_string());
+    succeeds(&probe.project, &folder, "tsc --project released.json").await;
+    bundle_probe(&probe.project, &folder, "pg").await;
+    goes_on_after_a_restart(&probe, &mut replica).await;
 }
 
 #[tokio::test]
 async fn a_released_python_program_runs_on_todays_sidecar_and_library() {
-    for archive in archives(Language::Python).await {
-        let (probe, mut replica) = beside_todays_sidecar(Language::Python, PSYCOPG, &archive).await;
-        upgrade_library(&probe.project).await;
-        let released = probe.project.read("library/tests/exports.txt");
-        let today = exports(Language::Python, &probe.project).await;
-        let [mut released, today] = [&released, &today].map(|names| BTreeSet::from_iter(names.lines()));
-        assert!(released.contains("sagamesh.Join.done"), "{released:?}");
-        // An ended state no longer expires. The upgrade steps say so.
-        released.remove("sagamesh.testing.SagaTest.retention");
-        assert_eq!(&released - &today, BTreeSet::new(), "these names of {} are gone", archive.display());
-        goes_on_after_a_restart(&probe, &mut replica).await;
-    }
+    let archive = archive(Language::Python).await;
+    let (probe, mut replica) = beside_todays_sidecar(Language::Python, PSYCOPG, &archive).await;
+    upgrade_library(&probe.project).await;
+    let released = probe.project.read("library/tests/exports.txt");
+    let today = exports(Language::Python, &probe.project).await;
+    let [released, today] = [&released, &today].map(|names| BTreeSet::from_iter(names.lines()));
+    assert!(released.contains("sagamesh.Join.done"), "{released:?}");
+    assert_eq!(&released - &today, BTreeSet::new(), "these names of {} are gone", archive.display());
+    goes_on_after_a_restart(&probe, &mut replica).await;
 }
 
 #[tokio::test]
@@ -112,10 +109,11 @@ async fn goes_on_after_a_restart(probe: &Probe, replica: &mut Replica) {
     probe.until_stored("seat", "confirmed hold | seat_held hold_confirmed").await;
 }
 
-/// The archive of each release that has the library.
-async fn archives(language: Language) -> Vec<PathBuf> {
-    recorded(&format!("{}.tar.gz", language.name()), async |release, archive| record(language, release, archive).await)
-        .await
+/// The archive of the previous release's library.
+async fn archive(language: Language) -> PathBuf {
+    let name = format!("{}.tar.gz", language.name());
+    recorded(&name, async |release, archive| record(language, release, archive).await).await;
+    checkout("tests/released-data").join(RELEASE).join(name)
 }
 
 /// The archive `name` of each release that has one. If a release is being recorded, `record` first writes its archive.

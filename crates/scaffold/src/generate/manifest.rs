@@ -13,9 +13,8 @@ const OURS: &str = include_str!("../../embedded/workspace.toml");
 /// The mesh's lock file. Cargo keeps its versions, and drops the packages that the project does not use.
 pub(super) const LOCK: &str = include_str!("../../embedded/workspace.lock");
 
-/// The packages that a project depends on, each with its folder in `crates/`. Projects of 0.5.0 call a package by that folder's name.
-pub(super) const PACKAGES: [(&str, &str); 3] =
-    [("sagamesh-contracts", "contracts"), ("sagamesh", "mesh"), ("sagamesh-testkit", "testkit")];
+/// The packages that a project depends on.
+const PACKAGES: [&str; 3] = ["sagamesh-contracts", "sagamesh", "sagamesh-testkit"];
 const THIRD_PARTY: [&str; 9] =
     ["anyhow", "axum", "schemars", "serde", "serde_json", "sqlx", "tokio", "tracing", "uuid"];
 /// Packages whose profile a project does not get. It may not depend on the allocator, and Cargo warns about a profile for an absent
@@ -112,7 +111,7 @@ pub(super) fn of(project: &str, origin: &Origin) -> String {
     optimise_at_link_time(&mut ours);
     ours.retain(|table, _| table == "profile");
     let profile = ours.to_string();
-    let mesh = PACKAGES.map(|(name, _)| origin.dependency(name)).join("\n");
+    let mesh = PACKAGES.map(|name| origin.dependency(name)).join("\n");
     fill(
         template!("project/Cargo.toml.in"),
         &[

@@ -7,7 +7,6 @@
 //! text to `templates/released/VERSION/`. A setting needs no step, because an absent one means what a new project has.
 
 mod copy;
-mod crate_names;
 mod crates;
 mod draft;
 mod files;
@@ -15,10 +14,7 @@ mod merge;
 mod package_files;
 mod packages;
 mod requirement;
-mod settings;
-mod sources;
 mod step;
-mod workflows;
 
 use std::fmt;
 use std::io::{self, IsTerminal};
@@ -41,7 +37,7 @@ use crate::sync::{self, SyncFiles};
 use draft::{Draft, Task};
 use step::UpgradeStep;
 
-/// For each release, the templates that have changed since, and the checksums of libraries that came without any.
+/// For each release, the templates that have changed since.
 static RELEASED: Dir<'_> = include_dir!("$CARGO_MANIFEST_DIR/templates/released");
 
 /// The arguments of `upgrade`.

@@ -130,7 +130,7 @@ fn reminder(names: &str) -> String {
 }
 
 /// Tells the user to deploy the variables of a service's `env`, until `sync` has named them in the service's values.
-pub(crate) fn variables_to_move(plan: &Plan, project: &Project, service: &str) -> anyhow::Result<Option<String>> {
+fn variables_to_move(plan: &Plan, project: &Project, service: &str) -> anyhow::Result<Option<String>> {
     let Some(names) = variable_names(project, service) else { return Ok(None) };
     if read(plan, project, service)?.is_some_and(|written| written.contains(&reminder(&names))) {
         return Ok(None);

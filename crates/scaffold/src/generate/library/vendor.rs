@@ -94,7 +94,7 @@ fn text(contents: impl AsRef<[u8]>) -> Vec<u8> {
     clean(contents.as_ref()).into_bytes()
 }
 
-pub(in crate::generate) fn is_left_by_tool(name: &OsStr) -> bool {
+fn is_left_by_tool(name: &OsStr) -> bool {
     let name = name.to_string_lossy();
     name.starts_with('.') || name == "__pycache__" || name.ends_with(".egg-info")
 }

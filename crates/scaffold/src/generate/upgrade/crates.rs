@@ -9,7 +9,7 @@ use semver::Version;
 use toml_edit::{DocumentMut, Item, TableLike};
 
 use super::draft::Draft;
-use super::{crate_names, is_outdated, requirement};
+use super::{is_outdated, requirement};
 use crate::generate::manifest::Origin;
 use crate::generate::source_file;
 use crate::library_version::CURRENT;
@@ -34,8 +34,6 @@ enum Place {
 }
 
 struct Dependency<'a> {
-    /// The name under which the project's code knows it.
-    key: String,
     package: String,
     item: &'a mut Item,
 }
@@ -69,17 +67,9 @@ impl Dependency<'_> {
         set(version, &format!("{operator}{CURRENT}"));
     }
 
-    /// Names today's package, for a dependency whose key is another.
-    fn name_package(&mut self) {
-        let package = crate_names::package(&self.package);
-        if let Some(table) = self.item.as_table_like_mut().filter(|_| self.key != package) {
-            table.insert("package", toml_edit::value(package));
-        }
-    }
-
     /// Keeps the features, and every other key that does not name the place.
     fn move_to(&mut self, origin: &Origin) {
-        let place = origin.place(crate_names::package(&self.package));
+        let place = origin.place(&self.package);
         let Some(table) = self.item.as_table_like_mut() else { return };
         let has_same_keys = place.iter().all(|(key, _)| table.contains_key(key));
         for key in PLACE_KEYS.iter().filter(|key| place.iter().all(|(kept, _)| kept != *key)) {
@@ -114,7 +104,7 @@ fn dependencies(table: &mut dyn TableLike) -> Vec<Dependency<'_>> {
         }
         for (name, item) in table.iter_mut() {
             let package = item.get("package").and_then(Item::as_str).unwrap_or(name.get()).to_owned();
-            found.push(Dependency { key: name.get().to_owned(), package, item });
+            found.push(Dependency { package, item });
         }
     }
     found
@@ -127,8 +117,7 @@ pub(super) fn upgrade(draft: &mut Draft<'_>, mesh: Option<&str>) -> anyhow::Resu
     }
     let mut manifests = manifests(draft)?;
     let runtime = manifests.iter_mut().find_map(|(path, manifest)| {
-        let mut runtimes =
-            dependencies(manifest.as_table_mut()).into_iter().filter(|it| ["mesh", FAMILY].contains(&&*it.package));
+        let mut runtimes = dependencies(manifest.as_table_mut()).into_iter().filter(|it| it.package == FAMILY);
         runtimes.find_map(|it| Some((path.clone(), it.place(path)?, it.required().map(str::to_owned))))
     });
     let Some((file, place, required)) = runtime else {
@@ -151,7 +140,6 @@ pub(super) fn upgrade(draft: &mut Draft<'_>, mesh: Option<&str>) -> anyhow::Resu
         draft.leave(&file, task);
         return Ok(());
     }
-    let mut ours = BTreeSet::new();
     for (path, manifest) in &mut manifests {
         for mut dependency in dependencies(manifest.as_table_mut()) {
             if dependency.place(path).as_ref() != Some(&place) {
@@ -161,15 +149,10 @@ pub(super) fn upgrade(draft: &mut Draft<'_>, mesh: Option<&str>) -> anyhow::Resu
                 Some(origin) => dependency.move_to(origin),
                 None => dependency.raise(),
             }
-            dependency.name_package();
-            ours.insert(dependency.key);
         }
+        draft.set_text(path, &manifest.to_string())?;
     }
-    for (_, manifest) in &mut manifests {
-        crate_names::drop_profile_of_ordering(manifest);
-    }
-    let manifests = Vec::from_iter(manifests.into_iter().map(|(path, manifest)| (path, manifest.to_string())));
-    crate_names::convert(draft, manifests, &ours)
+    Ok(())
 }
 
 /// The project's own manifest, and then those of its packages.
@@ -192,10 +175,7 @@ fn version(draft: &Draft<'_>, place: &Place, required: Option<&str>) -> Option<V
     let read = |path: &Path| toml::from_str::<serde_json::Value>(&draft.text(path).ok()??).ok();
     let locked = || {
         let lock = read(&draft.project.root.join("Cargo.lock"))?;
-        requirement::version(
-            lock["package"].as_array()?.iter().find(|it| it["name"] == FAMILY || it["name"] == "mesh")?["version"]
-                .as_str()?,
-        )
+        requirement::version(lock["package"].as_array()?.iter().find(|it| it["name"] == FAMILY)?["version"].as_str()?)
     };
     match place {
         Place::Registry => {

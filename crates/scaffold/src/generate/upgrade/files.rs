@@ -5,18 +5,15 @@ use std::path::Path;
 use project::Project;
 use project::language::Language;
 
+use super::crates;
 use super::draft::Draft;
 use super::merge::Merge;
 use super::packages::{self, Installed};
-use super::{crates, sources};
 use crate::generate::changes::Changes;
 use crate::generate::event::EVENTS;
 use crate::generate::library::{self, Package};
 use crate::generate::source_file::plain;
 use crate::generate::{ignored, template, workspace};
-
-/// The requirement that installs the package itself, for which pip needs its files.
-const EDITABLE: &str = "--editable .";
 
 /// The packages that `init` or `new` has written, each with its first service.
 fn generated_packages(project: &Project) -> Vec<(Package<'_>, &str)> {
@@ -50,7 +47,7 @@ pub(super) fn build_files(draft: &mut Draft<'_>) -> anyhow::Result<()> {
         match merge.merged(&path) {
             Some(text) => draft.set_text(&path, &text)?,
             None if merge.is_rewritten() => {}
-            None => leave(draft, &path, "you have edited it", &merge),
+            None => leave(draft, &path, &merge),
         }
     }
     Ok(())
@@ -61,7 +58,7 @@ fn of_package(draft: &mut Draft<'_>, package: Package<'_>, service: &str) -> any
     let Installed { copy, version } = Installed::find(draft, package)?;
     // The generated manifests are written for the library's file in vendor/.
     let files: &[&str] = match package.language {
-        _ if copy.as_deref().is_none_or(sources::are_at) => &["Dockerfile"],
+        _ if copy.is_none() => &["Dockerfile"],
         Language::TypeScript => &["Dockerfile", "package.json", "tsconfig.json", "build.sh"],
         Language::Python => &["Dockerfile", "requirements-dev.txt", "pyproject.toml", "requirements.txt", "build.sh"],
     };
@@ -69,54 +66,26 @@ fn of_package(draft: &mut Draft<'_>, package: Package<'_>, service: &str) -> any
     let values = [("project", &*project.name), ("service", service), ("library", &library)];
     // A file of the user's own is mentioned only with a new library, or it would be in every run.
     let keeps_library = Installed::find(&draft.original(), package)?.version == version;
-    let copies_first = draft.text(&package.directory.join("Dockerfile"))?.is_none_or(|it| copies_before_install(&it));
-    // Unless they do so already, the files after pyproject.toml come to rely on the dependencies in it.
-    let moves_dependencies =
-        draft.text(&package.directory.join("requirements.txt"))?.is_none_or(|text| !text.contains(EDITABLE));
-    let mut waits_for_pyproject = false;
     for file in files {
         let path = package.directory.join(file);
-        let takes_dependencies = moves_dependencies && *file == "pyproject.toml";
-        let Some(ours) = draft.text(&path)? else {
-            waits_for_pyproject |= takes_dependencies;
-            continue;
-        };
+        let Some(ours) = draft.text(&path)? else { continue };
         let name = format!("package/{file}.in");
         let current = library::template(package.language, &name)?;
         let merge = Merge::new(&format!("{}/{name}", package.language.name()), current, &ours, &values);
-        let is_foreign = takes_dependencies && !is_for_setuptools(&ours);
-        let merged = merge.merged(&path).filter(|_| !is_foreign);
-        match &merged {
-            Some(text) if *text == ours => {}
-            Some(text) if text.contains(EDITABLE) && !ours.contains(EDITABLE) && !copies_first => {
-                leave(draft, &path, "the Dockerfile installs it before it has copied the whole project", &merge);
-            }
-            Some(text) if !waits_for_pyproject => draft.set_text(&path, text)?,
-            _ if keeps_library && merge.is_rewritten() => {}
-            Some(_) => leave(draft, &path, "pyproject.toml must list the dependencies first", &merge),
-            None if is_foreign => leave(draft, &path, "it is for another tool than setuptools", &merge),
-            None => leave(draft, &path, "you have edited it", &merge),
+        match merge.merged(&path) {
+            Some(text) => draft.set_text(&path, &text)?,
+            None if keeps_library && merge.is_rewritten() => {}
+            None => leave(draft, &path, &merge),
         }
-        waits_for_pyproject |= takes_dependencies && merged.is_none();
     }
     Ok(())
 }
 
-/// Whether pip would install a project with setuptools, which the template tells to install nothing but the dependencies. Another
-/// tool would look for a package, and fail. Poetry reads the dependencies too, so it would lose its own.
-fn is_for_setuptools(pyproject: &str) -> bool {
-    let Ok(tables) = toml::from_str::<serde_json::Value>(pyproject) else { return false };
-    let backend = tables["build-system"]["build-backend"].as_str();
-    backend.is_none_or(|name| name.starts_with("setuptools.")) && tables["tool"]["poetry"].is_null()
-}
-
-fn copies_before_install(dockerfile: &str) -> bool {
-    let instructions = dockerfile.lines().map(str::trim).filter(|line| !line.starts_with('#'));
-    instructions.take_while(|line| !line.contains("requirements")).any(|line| line == "COPY . .")
-}
-
-fn leave(draft: &mut Draft<'_>, path: &Path, why: &str, merge: &Merge<'_>) {
-    draft.leave(path, format!("{why}, so it stays. That of a new project has changed like this:\n{}", merge.diff()));
+fn leave(draft: &mut Draft<'_>, path: &Path, merge: &Merge<'_>) {
+    draft.leave(
+        path,
+        format!("you have edited it, so it stays. That of a new project has changed like this:\n{}", merge.diff()),
+    );
 }
 
 pub(super) fn ignore_files(draft: &mut Draft<'_>) -> anyhow::Result<()> {

@@ -70,3 +70,20 @@ fn filled_like(ours: &str, template: &str, values: &[(&str, &str)]) -> String {
     };
     template.lines().map(|line| our_line(line).map_or_else(|| fill(line, values), str::to_owned) + "\n").collect()
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn merged(file: &str, ours: &str) -> Option<String> {
+        let merge = Merge { base: "a\nb\nc\nd\n".to_owned(), ours, current: "a\nb\nc\nnew\n".to_owned() };
+        merge.merged(Path::new(file))
+    }
+
+    #[test]
+    fn an_edit_is_kept_and_a_conflict_is_left_to_the_user_except_among_requirements() {
+        assert_eq!(merged("Dockerfile", "ours\nb\nc\nd\n").as_deref(), Some("ours\nb\nc\nnew\n"));
+        assert_eq!(merged("Dockerfile", "a\nb\nc\nours\n"), None);
+        assert_eq!(merged("requirements.txt", "a\nb\nc\nours\n").as_deref(), Some("a\nb\nc\nours\nnew\n"));
+    }
+}

@@ -9,7 +9,7 @@ use semver::Version;
 
 use super::draft::Draft;
 use super::package_files::{BUILD_SCRIPT, manifests};
-use super::{copy, is_outdated, requirement, sources};
+use super::{copy, is_outdated, requirement};
 use crate::generate::library::Package;
 use crate::library_version::CURRENT;
 
@@ -32,7 +32,7 @@ pub(super) fn is_generated(project: &Project, package: Package<'_>) -> bool {
 
 /// The library that a package's manifests ask for.
 pub(super) struct Installed {
-    /// The path of its file or of its sources, as a manifest has it. `None` if it comes from a registry.
+    /// The path of its file, as a manifest has it. `None` if it comes from a registry.
     pub(super) copy: Option<String>,
     pub(super) version: Option<Version>,
 }
@@ -42,9 +42,6 @@ impl Installed {
         let manifests = manifests(draft, package)?;
         let copy = manifests.iter().find_map(|(_, text)| copy::path_in(text));
         let version = match copy {
-            Some(path) if sources::are_at(path) => {
-                sources::version(draft, package.language, &package.directory.join(path))?
-            }
             Some(path) => copy::version_in_name(Path::new(path)),
             None => manifests.iter().flat_map(|(_, text)| requirement::all(text)).map(|it| it.version).max(),
         };
@@ -56,21 +53,19 @@ pub(super) fn upgrade(draft: &mut Draft<'_>, mesh: Option<&str>) -> anyhow::Resu
     let project = draft.project;
     for (package, _) in all(project) {
         let Installed { copy, version } = Installed::find(draft, package)?;
-        let is_current = match &version {
-            Some(version) => !is_outdated(version, package.directory)?,
-            None => false,
+        let Some(version) = version else {
+            let task =
+                format!("cannot tell the version of its library from its manifests: make sure that it is {CURRENT}");
+            draft.leave(package.directory, task);
+            continue;
         };
-        if is_current && !copy.as_deref().is_some_and(sources::are_at) {
+        if !is_outdated(&version, package.directory)? {
             continue;
         }
         let diff_before = draft.diff.len();
-        match (copy, version) {
-            (Some(path), version) => copy::replace(draft, package, &path, version.as_ref(), mesh)?,
-            (None, Some(_)) => raise_requirements(draft, package)?,
-            (None, None) => draft.leave(
-                package.directory,
-                format!("cannot tell the version of its library from its manifests: make sure that it is {CURRENT}"),
-            ),
+        match copy {
+            Some(path) => copy::replace(draft, package, &path, &version, mesh)?,
+            None => raise_requirements(draft, package)?,
         }
         let has_new_library = draft.diff.len() > diff_before;
         if has_new_library && !is_generated(project, package) {

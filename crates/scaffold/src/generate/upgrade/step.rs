@@ -6,7 +6,7 @@ use clap::ValueEnum;
 use serde::Serialize;
 
 use super::draft::Draft;
-use super::{crates, files, packages, settings, workflows};
+use super::{crates, files, packages};
 
 /// The steps, in the order in which they run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum, Serialize)]
@@ -18,10 +18,6 @@ pub(super) enum UpgradeStep {
     BuildFiles,
     /// .gitignore, .dockerignore and .gitattributes
     IgnoreFiles,
-    /// The variables of `env` in mesh.toml, which a deployment no longer gets
-    Env,
-    /// The commands that `meshctl check` replaces, in the files of your CI
-    Workflows,
 }
 
 impl UpgradeStep {
@@ -31,8 +27,6 @@ impl UpgradeStep {
             Self::Library => packages::upgrade(draft, mesh).and_then(|()| crates::upgrade(draft, mesh)),
             Self::BuildFiles => files::build_files(draft),
             Self::IgnoreFiles => files::ignore_files(draft),
-            Self::Env => settings::env(draft),
-            Self::Workflows => workflows::upgrade(draft),
         }
     }
 
@@ -43,18 +37,9 @@ impl UpgradeStep {
                  Deploy a library for Python or TypeScript together with this release's sidecar, or after it."
             }
             Self::BuildFiles => {
-                "The project installs and builds as a new one does, so the next build may install other versions.\n\
-                 An image for Python or TypeScript can run the service's migrations, and takes its command as a build argument.\n\
-                 Python's dependencies are in pyproject.toml, with the faster HTTP parser httptools. Those that you added stay."
+                "The project installs and builds as a new one does, so the next build may install other versions."
             }
-            Self::IgnoreFiles => {
-                "Files such as .env stay out of git and out of images, so a deployed service can no longer read one.\n\
-                 Replace any secret that is already in a commit or an image."
-            }
-            Self::Env => "A deployment gets no variable from `env` in mesh.toml.",
-            Self::Workflows => {
-                "Each line checks what it has checked before, and its output changes. One `meshctl check` can replace them all."
-            }
+            Self::IgnoreFiles => "Git and images leave out the same files as in a new project.",
         }
     }
 }
