@@ -27,6 +27,14 @@ pub enum CredentialsError {
          or with a `token`"
     )]
     Shape(PathBuf),
+    /// The file begins like JSON, and is not the expected JSON.
+    #[error("NATS credentials {path} hold invalid JSON: {cause}")]
+    Json {
+        /// The file.
+        path: PathBuf,
+        /// What is wrong, with its line and column.
+        cause: String,
+    },
     /// The seed's length or checksum is wrong.
     #[error("the nkey seed in {0} is damaged")]
     Seed(PathBuf, #[source] nkeys::error::Error),
@@ -62,8 +70,11 @@ impl Credentials {
             let key = KeyPair::from_seed(seed).map_err(|source| CredentialsError::Seed(path.to_owned(), source))?;
             return Ok(Self(Login::Key { jwt: jwt.map(str::to_owned), key: Box::new(key) }));
         }
-        // The parser's error is dropped, because it may quote a secret.
-        let Secrets { user, password, token } = serde_json::from_str(&text).unwrap_or_default();
+        if !text.trim_start().starts_with('{') {
+            return Err(CredentialsError::Shape(path.to_owned()));
+        }
+        let Secrets { user, password, token } = serde_json::from_str(&text)
+            .map_err(|error| CredentialsError::Json { path: path.to_owned(), cause: without_content(&error) })?;
         if !user.is_empty() && !password.is_empty() {
             Ok(Self(Login::Password { user, password }))
         } else if !token.is_empty() {
@@ -106,6 +117,18 @@ impl Credentials {
         }
         Ok(auth)
     }
+}
+
+/// The message of a syntax error is a fixed text with a position. That of a wrong value would quote the value.
+fn without_content(error: &serde_json::Error) -> String {
+    if !error.is_data() {
+        return error.to_string();
+    }
+    format!(
+        "`user`, `password` or `token` is repeated or is not a string at line {} column {}",
+        error.line(),
+        error.column()
+    )
 }
 
 impl fmt::Debug for Credentials {
@@ -159,6 +182,23 @@ mod tests {
         for text in ["", "hunter2", "SUhunter2", jwt_alone, r#"{"password": "hunter2"}"#, r#"{"token": ["hunter2"]}"#] {
             let error = format!("{:#}", anyhow::Error::from(read(text).unwrap_err()));
             assert!(!error.contains("hunter2"), "{error}");
+        }
+    }
+
+    #[test]
+    fn invalid_json_is_refused_with_its_cause_and_position() {
+        for (text, cause) in [
+            ("{\n\"token\": \"hunter2\",\n}", "trailing comma at line 3 column 1"),
+            (r#"{"token": hunter2}"#, "expected value at line 1 column 11"),
+            (r#"{"token": "hunter2"#, "EOF while parsing a string at line 1 column 18"),
+            (r#"{"password": 4711}"#, "is not a string at line 1 column 17"),
+        ] {
+            let error = format!("{:#}", anyhow::Error::from(read(text).unwrap_err()));
+            let (_, reported) = error.split_once("invalid JSON: ").unwrap();
+            assert!(
+                reported.ends_with(cause) && !reported.contains("hunter2") && !reported.contains("4711"),
+                "{error}"
+            );
         }
     }
 }
