@@ -35,6 +35,9 @@ pub struct ServiceDescription {
     /// The fields of its sagas' states that hold personal data.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub personal: Vec<String>,
+    /// The states of its sagas.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub states: Vec<StateDescription>,
     /// Declarations that compile and refer to nothing, for which `meshctl sync` refuses the service.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub mistakes: Vec<String>,
@@ -66,6 +69,21 @@ pub struct SubscriberDescription {
     /// The field by which such a step selects its state, instead of the event's key.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub saga_key: Option<String>,
+}
+
+/// The stored form of one saga's state.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct StateDescription {
+    /// The saga's name.
+    pub saga: String,
+    /// The version that it stores.
+    pub version: u16,
+    /// The older versions that it upcasts.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub upcasts: Vec<u16>,
+    /// JSON Schema of the state.
+    pub schema: Value,
 }
 
 /// One major version of one event.

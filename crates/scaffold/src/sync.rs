@@ -58,7 +58,7 @@ pub struct SyncFiles {
     #[arg(long, value_name = "SERVICE")]
     remove: Vec<String>,
     /// Give up the stored name of a subscriber, call, step, saga, cron schedule or operation, because it was never deployed or
-    /// what replaces it does other work; may be repeated
+    /// what replaces it does other work. A saga's state is locked anew; may be repeated
     #[arg(long, value_name = "SERVICE/NAME")]
     replace: Vec<String>,
     /// Whether an edit of a handler that is unsafe to deploy gets only a warning. The next `sync` still refuses it.

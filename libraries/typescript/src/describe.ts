@@ -9,7 +9,8 @@ import { describeTypes } from "./problems.ts";
 import { describeRequests } from "./publisher.ts";
 import type { Registry } from "./registry.ts";
 import { describeRoles, ownEvents } from "./roles.ts";
-import { jsonSchema, personalFields } from "./schema.ts";
+import { inputSchema, jsonSchema, personalFields } from "./schema.ts";
+import type { StateType } from "./state.ts";
 import { describeOptions, type CycleOptions, type Subscriber } from "./subscriber.ts";
 import { VERSION } from "./version.ts";
 
@@ -43,6 +44,12 @@ function describeSubscriber<Db>(subscriber: Subscriber<Db>) {
     ...describeOptions(subscriber),
     personal: subscriber.recorded && personalFields(subscriber.recorded.result),
   };
+}
+
+function describeState({ name, version, options, schema }: StateType) {
+  const upcasts = Object.keys(options.upcasts ?? {}).map(Number);
+  // `describeTypes` reports the parts that JSON lacks.
+  return { saga: name, version, upcasts, schema: inputSchema(schema, () => undefined) };
 }
 
 export function describe<Db>(registry: Registry<Db>): unknown {
@@ -79,6 +86,7 @@ export function describe<Db>(registry: Registry<Db>): unknown {
         transaction: step.hasTransaction || undefined,
       })),
     })),
+    states: registry.sagas.size > 0 ? [...registry.sagas.values()].map(describeState) : undefined,
     operations: operations.map((operation) => ({
       name: operation.name,
       route: operation.route,

@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 
 use sagamesh_contracts::catalogue::Action;
-use sagamesh_contracts::description::{ServiceDescription, SubscriberDescription};
+use sagamesh_contracts::description::{ServiceDescription, StateDescription, SubscriberDescription};
 use sagamesh_contracts::{Flow, Offer, Publishes, Roles};
 
 use crate::delivery::Registry;
@@ -18,6 +18,7 @@ pub(crate) struct Declarations {
     /// Events that were declared on their own.
     pub(crate) events: Vec<Publishes>,
     pub(crate) flows: Vec<Flow>,
+    pub(crate) states: Vec<StateDescription>,
     /// See [`ServiceDescription::mistakes`].
     pub(crate) mistakes: Vec<String>,
 }
@@ -33,6 +34,7 @@ pub(crate) fn describe<Context>(
     service.service = name.to_owned();
     service.build = build.to_owned();
     service.flows.clone_from(&declared.flows);
+    service.states.clone_from(&declared.states);
     service.mistakes.clone_from(&declared.mistakes);
     for (name, publishes) in &declared.actions {
         let emits = publishes.names().unwrap_or_default();

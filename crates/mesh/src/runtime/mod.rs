@@ -8,6 +8,7 @@ mod fields;
 mod kv_backend;
 pub(crate) mod kv_service;
 mod postgres_backend;
+mod reflection;
 mod saga;
 pub(crate) mod service;
 pub(crate) mod startup;

@@ -2,10 +2,10 @@
 
 use std::marker::PhantomData;
 
-use sagamesh_contracts::description::SubscriberDescription;
+use sagamesh_contracts::description::{StateDescription, SubscriberDescription};
 
-use super::fields;
 use super::service::Service;
+use super::{fields, reflection};
 use crate::delivery::Registry;
 use crate::handler::saga::definition::{PureStep, Saga, StepVisitor, TxStep};
 use crate::handler::saga::outline::SagaOutline;
@@ -18,6 +18,7 @@ impl Service {
     pub fn saga<S: Saga>(mut self) -> Self {
         S::visit_steps(&mut self.registry);
         self.sagas.push(SagaOutline::of::<S>());
+        self.declared.states.push(describe_state::<S>());
         self.declared.mistakes.extend(fields::mistake(&format!("the saga {}", S::NAME), S::PERSONAL, fields::of::<S>));
         self
     }
@@ -38,6 +39,15 @@ impl Service {
         let mut seen = std::collections::HashSet::new();
         self.sagas.iter().map(|saga| saga.name).find(|name| !seen.insert(*name))
     }
+}
+
+fn describe_state<S: Saga>() -> StateDescription {
+    let mut state = StateDescription::default();
+    S::NAME.clone_into(&mut state.saga);
+    state.version = S::VERSION;
+    state.upcasts = S::UPCASTS.iter().map(|(from, _)| *from).collect();
+    state.schema = reflection::schema::<S>(&serde_json::to_value(S::default()).unwrap_or_default());
+    state
 }
 
 impl<S> StepVisitor<S> for Registry {

@@ -6,6 +6,7 @@
 
 mod edits;
 mod remedy;
+mod states;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -67,7 +68,7 @@ pub(super) fn plan(
     }
     check_names(&options.replace, &lock)?;
 
-    let mut refusals = Vec::new();
+    let mut refusals = states::plan(plan, project, services, &options.replace)?;
     for (service, handlers) in code {
         let locked = lock.entry(service.name.clone()).or_default();
         let replaced = take_replaced(locked, &service.name, &options.replace);

@@ -5,8 +5,8 @@
 
 mod description;
 mod problems;
-mod schema;
-mod spelling;
+pub(super) mod schema;
+pub(super) mod spelling;
 
 use std::collections::BTreeMap;
 use std::fs;

@@ -11,7 +11,7 @@ from ._events import Event, consumed_versions, info
 from ._handlers import Consumer, Operation, Subscriber
 from ._personal import has_unnamed_mark, personal_fields
 from ._problems import Problem, contract_problems, try_type
-from ._saga import SagaStep
+from ._saga import Saga, SagaStep
 from ._stored import adapter_of, to_body, to_stored
 
 _DECIMAL = r"^-?[0-9]+(\.[0-9]+)?([eE][+-]?[0-9]+)?$"
@@ -34,6 +34,19 @@ class _Contract(GenerateJsonSchema):
 
     def timedelta_schema(self, schema: core_schema.TimedeltaSchema) -> JsonSchemaValue:
         return _matching(super().timedelta_schema(schema), _DURATION)
+
+
+class _State(_Contract):
+    """Describes a saga's state as it is stored: with every field, whatever its default."""
+
+    def field_is_required(self, field: Any, total: bool) -> bool:
+        return field["type"] != "typed-dict-field" or super().field_is_required(field, total)
+
+    def default_schema(self, schema: core_schema.WithDefaultSchema) -> JsonSchemaValue:
+        return self.generate_inner(schema["schema"])
+
+    def handle_invalid_for_json_schema(self, schema: Any, error_info: str) -> JsonSchemaValue:
+        return {}
 
 
 def _matching(schema: JsonSchemaValue, pattern: str) -> JsonSchemaValue:
@@ -67,6 +80,12 @@ def describe_event(event: type[Event]) -> dict[str, Any]:
         sample=sample,
         problems=[*problems, *contract_problems(event)],
     )
+
+
+def describe_state(saga: type[Saga]) -> dict[str, Any]:
+    declared = saga.__saga__
+    schema = saga.model_json_schema(mode="serialization", schema_generator=_State)
+    return {"saga": declared.name, "version": declared.version, "upcasts": sorted(declared.upcasts), "schema": schema}
 
 
 def describe_types(emitters: Iterable[Emitter]) -> dict[str, Any]:

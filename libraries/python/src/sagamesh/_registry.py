@@ -10,7 +10,7 @@ from typing import Any, Generic
 from weakref import WeakKeyDictionary
 
 from ._batcher import Batcher
-from ._contracts import describe_event, describe_types, event_schema, present
+from ._contracts import describe_event, describe_state, describe_types, event_schema, present
 from ._database import Database, Db
 from ._effects import Emitter
 from ._errors import DeclarationError
@@ -88,6 +88,7 @@ class Registry(Generic[Db]):
             events=[describe_event(event) for event in self._published()],
             subscribers=[_subscriber(it) for it in emitters if isinstance(it, Subscriber)],
             sagas=[_saga(saga, steps) for saga, steps in sagas.items()],
+            states=[describe_state(saga) for saga in sagas],
             operations=[_operation(it) for it in self._operations()],
             crons=[
                 _emitter(it, schedule=it.schedule, time_zone=it.time_zone, latest_only=it.latest_only or None)

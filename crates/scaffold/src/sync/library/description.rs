@@ -89,6 +89,7 @@ fn described(service: &Service, bytes: &[u8], earlier: &Earlier<'_>) -> Result<D
     let schema_of = |name: &str| events.iter().find(|it| it.entry.event_type.to_string() == name).map(|it| &it.schema);
     let warnings = problems::judge(&tried.problems, |problem| earlier.has(problem, schema_of(&problem.of)))?;
     let personal: Vec<String> = list(&mut description, "personal")?;
+    let states = list(&mut description, "states")?;
     let (tables, reads) = tables(description)?;
     let schemas = sidecar::schemas_table(events.iter().map(|event| (&event.entry.event_type, &event.schema)));
     let text = format!("# {GENERATED} from the code of {name}. Do not edit it.\n{}{schemas}\n", tables.trim_end());
@@ -102,6 +103,7 @@ fn described(service: &Service, bytes: &[u8], earlier: &Earlier<'_>) -> Result<D
         subscriber.reads = reads.get(&subscriber.name).map(schema::normalised);
     }
     described.personal.extend(personal);
+    described.states = states;
     let file = service.subscribers.clone().unwrap_or_default();
     Ok(Described { service: described, file, text, samples: tried.samples, warnings, library })
 }

@@ -15,7 +15,7 @@ const DROPPED: [&str; 10] =
     ["$schema", "$id", "id", "$defs", "title", "default", "readOnly", "writeOnly", "discriminator", "x-personal"];
 const DEFINITIONS: &str = "#/$defs/";
 
-pub(super) fn normalised(root: &Value) -> Value {
+pub(in crate::sync) fn normalised(root: &Value) -> Value {
     let mut rewriter = Rewriter { definitions: &root["$defs"], open: Vec::new(), recursive: Keywords::new() };
     let mut schema = rewriter.schema(root);
     if let Some(keywords) = schema.as_object_mut().filter(|_| !rewriter.recursive.is_empty()) {

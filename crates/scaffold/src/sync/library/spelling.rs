@@ -12,7 +12,7 @@ const TIGHTENED: [(&str, &str); 2] = [
     ("^[A-Za-z0-9_-]*$", "^(?:[A-Za-z0-9_-]{4})*(?:[A-Za-z0-9_-]{2,3})?$"),
 ];
 
-pub(super) fn keep_released(schema: &mut Value, released: &Value) {
+pub(in crate::sync) fn keep_released(schema: &mut Value, released: &Value) {
     for &keyword in respelled(schema, released) {
         let Some(keywords) = schema.as_object_mut() else { return };
         match released.get(keyword) {

@@ -150,3 +150,44 @@ fn an_event_that_its_own_service_consumes_keeps_its_name() {
     assert!(refusal.contains("trips.trip_cancelled seems to be renamed to trips.trip_ended"), "{refusal}");
     assert!(refusal.contains(r#"`#[event(name = "trip_cancelled")]`"#), "{refusal}");
 }
+
+#[test]
+fn a_state_changes_only_with_a_new_version_and_an_upcast() {
+    let object = |fields: Value| json!({ "type": "object", "properties": fields });
+    let flag = json!({ "type": "boolean", "default": false });
+    let state = |version: u16, upcasts: &[u16], fields: &Value| json!([{ "saga": "seats", "version": version, "upcasts": upcasts, "schema": object(fields.clone()) }]);
+    // Like a project of 0.6.0, it has no lock of the states yet.
+    let mut travel = Travel::with_saga();
+    travel.code[0]["states"] = state(1, &[], &json!({ "paid": flag }));
+    assert_eq!(travel.sync().unwrap(), ["contracts/states.lock.json"]);
+    let described = json!({ "paid": { "type": "boolean", "default": true, "description": "Whether it is paid." } });
+    travel.code[0]["states"] = state(1, &[], &described);
+    assert_eq!(travel.sync().unwrap(), [""; 0]);
+
+    let renamed = json!({ "is_paid": flag });
+    for (fields, expected) in [
+        (&renamed, "within version 1: state.paid was removed; state.is_paid was added."),
+        (&json!({ "paid": flag, "note": { "type": "string" } }), "state.note was added."),
+        (&json!({ "paid": { "type": "string", "default": "" } }), r#"state.paid: type was "boolean" and is "string""#),
+        (
+            &json!({ "paid": { "type": ["boolean", "null"], "default": null } }),
+            "state.paid was required and is optional",
+        ),
+    ] {
+        travel.code[0]["states"] = state(1, &[], fields);
+        travel.run(&SyncFiles::local()).unwrap();
+        let refusal = travel.refusal();
+        assert!(refusal.contains(expected) && refusal.contains("`version = 2, upcast(from = 1,"), "{refusal}");
+    }
+    travel.code[0]["states"] = state(2, &[], &renamed);
+    assert!(travel.refusal().contains("no upcast from version 1"));
+    travel.code[0]["states"] = state(2, &[1], &renamed);
+    travel.sync().unwrap();
+
+    travel.code[0]["states"] = state(3, &[2], &renamed);
+    assert!(travel.refusal().contains("no upcast from version 1"));
+    travel.code[0]["states"] = state(1, &[], &described);
+    assert!(travel.refusal().contains("goes back from version 2 to 1"));
+    travel.replace("flights/seats").unwrap();
+    assert_eq!(travel.sync().unwrap(), [""; 0]);
+}
