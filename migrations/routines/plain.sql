@@ -76,7 +76,8 @@ begin
             when e.oid is not null and mesh.why_no_plain_words(p.proname) is not null then null
             when l.lanname not in ('sql', 'plpgsql') then format('is written in %s, which cannot be read', l.lanname)
             else coalesce(mesh.why_no_plain_body(coalesce(pg_get_function_sqlbody(p.oid), p.prosrc)),
-                          mesh.why_no_plain_words(pg_get_expr(p.proargdefaults, 0)))
+                          mesh.why_no_plain_words(pg_get_expr(p.proargdefaults, 0)),
+                          case when p.oid in (select tgfoid from pg_trigger where not tgdeferrable) then mesh.why_no_plain_trigger(p.oid) end)
         end offset 0) as _ (reason)
         -- A procedure needs `call`, and an event trigger a change of the schema. Neither is plain.
         where p.oid >= 16384 and p.pronamespace <> 'mesh'::regnamespace and p.prokind <> 'p' and p.prorettype <> 'event_trigger'::regtype
@@ -97,7 +98,8 @@ begin
         ), object (catalog, id, part, reason) as materialized (
             select 'pg_trigger'::regclass, oid, 0,
                    case when tgdeferrable then 'waits for the commit'
-                        when tgqual is not null or tgfoid < 16384 then mesh.why_no_plain_words(pg_get_triggerdef(oid)) end
+                        when tgqual is not null or tgfoid < 16384
+                        then coalesce(mesh.why_no_plain_words(pg_get_triggerdef(oid)), mesh.why_no_plain_reaction(pg_get_triggerdef(oid))) end
             from pg_trigger where not tgisinternal and tgrelid in (select oid from own)
             union all
             select 'pg_class'::regclass, oid, 0, 'has a transaction of its own on another server' from own where relkind = 'f'
@@ -108,7 +110,9 @@ begin
             union all
             select 'pg_class'::regclass, ev_class, 0,
                    case when ev_action::text like '%{NOTIFY%' then 'has a rule that waits for the commit'
-                        else mesh.why_no_plain_words(pg_get_ruledef(oid)) end
+                        else coalesce(mesh.why_no_plain_words(pg_get_ruledef(oid)),
+                                      -- The rule of a view's `select` reacts to no write.
+                                      'has a rule that ' || case when ev_type <> '1' then mesh.why_no_plain_reaction(pg_get_ruledef(oid)) end) end
             from pg_rewrite
             where ev_class in (select oid from own)
               and ev_class not in (select objid from pg_depend where refclassid = 'pg_extension'::regclass and classid = 'pg_class'::regclass)
@@ -126,28 +130,101 @@ begin
 end
 $$;
 
+-- Judges a trigger's function together with each function that it may call. It relies on the settings of `mesh.why_not_plain`.
+create or replace function mesh.why_no_plain_trigger(function_id oid) returns text language plpgsql stable as $$
+begin
+    return (
+        with recursive readable as materialized (
+            select p.oid, regexp_split_to_array(lower(p.proname), E'\\W+') as name, coalesce(pg_get_function_sqlbody(p.oid), p.prosrc) as body
+            from pg_proc p join pg_language l on l.oid = p.prolang
+            where p.oid >= 16384 and p.pronamespace <> 'mesh'::regnamespace and l.lanname in ('sql', 'plpgsql')
+              and (p.prorettype <> 'trigger'::regtype or p.oid = function_id)
+        ), reached (body) as (
+            select body from readable where oid = function_id
+            union
+            select called.body
+            from reached, lateral (select regexp_split_to_array(lower(reached.body), E'\\W+') offset 0) as _ (words), readable called
+            where called.name <@ words
+        )
+        select 'is a trigger that ' || min(mesh.why_no_plain_reaction(body)) from reached);
+end
+$$;
+
+-- Judges code that reacts to a handler's write. The handlers of a batch have one `now()`, so code that tells transactions apart by
+-- it, as a history does, would take them for one. That time can reach another table in too many ways to follow, such as a default or
+-- a copy of `updated_at`. So such code may write no other rows, and may use the time only to set a column of its own row.
+create or replace function mesh.why_no_plain_reaction(body text) returns text language plpgsql immutable as $$
+declare
+    code   constant text := mesh.without_quotes(mesh.without_comments(body));
+    stamps constant text := $re$(^|;|\m(begin|then|else))\s*\w+[.](\w+|"")\s*:?=[^;=<>]*(?=;)$re$;
+begin
+    return case
+        when code ~ $re$\m((insert|merge)\s+into|delete\s+from|update\M[^;]*\mset)\M$re$
+            then 'writes other rows, which may keep a history by the time of the transaction'
+        when regexp_replace(code, stamps, ' ', 'g')
+             ~ $re$\m(now\s*[(]|((transaction|statement|current)_timestamp|current_time|localtime(stamp)?)\M)$re$
+            then 'uses the time of the transaction for more than setting a column'
+    end;
+end
+$$;
+
+-- Code in lower case, and without its comments.
+create or replace function mesh.without_comments(code text) returns text language sql immutable
+return regexp_replace(lower(code collate "C"), E'(''[^'']*''|"[^"]*")|--[^\n\r]*|/[*](?:[^*]|[*]+[^*/])*[*]+/', E'\\1 ', 'g');
+
+-- Code that has no comments, with `""` in place of each string and each quoted name.
+create or replace function mesh.without_quotes(code text) returns text language sql immutable
+return regexp_replace(code, $re$'[^']*'|"[^"]*"$re$, '""', 'g');
+
 -- Judges the body of a function in SQL or PL/pgSQL. Its comments do not count, and a command does not count inside a string.
 create or replace function mesh.why_no_plain_body(body text) returns text language plpgsql immutable as $$
 declare
-    quoted   constant text := $re$'[^']*'|"[^"]*"$re$;
-    inside   constant text := '(?:[^*]|[*]+[^*/])*';
-    code     constant text := regexp_replace(lower(body collate "C"), format(E'(%s)|--[^\n\r]*|/[*]%s[*]+/', quoted, inside), E'\\1 ', 'g');
-    unquoted constant text := regexp_replace(code, quoted, '""', 'g');
-    -- What follows the word tells a command from a variable or a column of that name.
-    command  constant text := substring(unquoted from
-        E'(?:^|;|>>|\\m(?:begin|atomic|then|else|loop))\\s*\\m(alter|call|copy|create|deallocate|discard|do|drop|explain|listen|load|lock|'
-        'notify|open|prepare|refresh|reset|set|show|truncate|unlisten)\\M(?!\\s*(?:[:=.,)[]|(?:nothing|end|else|when)\\M))');
+    code     constant text := mesh.without_comments(body);
+    unquoted constant text := mesh.without_quotes(code);
+    is_sql   constant boolean := unquoted !~ $re$^\s*(#|<<|declare\M|begin\M(?!\s+atomic\M))$re$;
+    command  constant text := mesh.other_command(unquoted);
 begin
     return case
         when unquoted ~ E'\\mexception\\s+when\\M' then 'can catch an error'
         when unquoted ~ E'\\mexecute\\M' then 'runs a query from a string'
+        when unquoted ~ E'[$]([^[:space:]$0-9][^[:space:]$]*)?[$]' or strpos(body, $re$\'$re$) > 0 or body ~ '/[*]([^*]|[*]+[^*/])*/[*]'
+            then 'has quotes or comments that cannot be read'
         when unquoted ~ E'\\m(ref)?cursor\\M' or command in ('set', 'reset', 'discard', 'open') then 'can change the session'
         when command in ('notify', 'listen', 'unlisten') then 'waits for the commit'
-        when command is not null then 'does more than read and write rows'
-        when unquoted ~ E'[$]([^[:space:]$0-9][^[:space:]$]*)?[$]' or strpos(body, E'\\''') > 0 or body ~ format('/[*]%s/[*]', inside)
-            then 'has quotes or comments that cannot be read'
+        -- `select ... into` creates a table, except where PL/pgSQL takes it for an assignment.
+        when command is not null or regexp_replace(unquoted, $re$\m(insert|merge)\s+into\M$re$, ' ', 'g')
+                                    ~ case when is_sql then $re$\minto\M$re$ else $re$\mperform\M[^;]*\minto\M$re$ end
+            then 'does more than read and write rows'
         else mesh.why_no_plain_words(code)
     end;
+end
+$$;
+
+-- The first word of the first statement that is not known to be a query, a write of rows, an assignment or control flow. `code` has
+-- no comments and no quotes.
+create or replace function mesh.other_command(code text) returns text language plpgsql immutable as $$
+declare
+    -- What may precede a statement. A loop over the result of another command is not among that.
+    control   constant text := $re$(?x) ^(?: \s | [#]\w+\s+\w+ | <<[^<>]*>> | (?:begin(?:\s+atomic)?|else|loop|return\s+query)\M
+        | (?:if|elsif|elseif|case|when)\M (?:(?!\mthen\M).)* \mthen\M
+        | (?:while|for|foreach)\M (?:(?!\m(?:loop|in\s+(?:call|explain|fetch|show))\M).)* \mloop\M )*$re$;
+    allowed   constant text := $re$(?x) ^(?: $ | [{]
+        | (?:select|insert|update|delete|merge|with|values|table|perform|return|raise|assert|get|exit|continue|null|end)\M
+        | (?:\w+|""|[$]\d+) \s* (?:(?:[.]\s*(?:\w+|"")|\[[^=]*\])\s*)* :?= )$re$;
+    statement text;
+begin
+    -- Parentheses hold no commands, and a condition ends at the first `then` outside them.
+    while code ~ '[(][^()]*[)]' loop
+        code := regexp_replace(code, '[(][^()]*[)]', '{}', 'g');
+    end loop;
+    code := regexp_replace(code, $re$(^|;|>>|#\w+\s+\w+|\m(?:begin|then|else|loop))\s*\mdeclare\M(?:(?!\mbegin\M).)*$re$, E'\\1 ', 'g');
+    foreach statement in array string_to_array(code, ';') loop
+        statement := regexp_replace(statement, control, '');
+        if statement !~ allowed then
+            return substring(statement from E'^\\w*');
+        end if;
+    end loop;
+    return null;
 end
 $$;
 
@@ -161,7 +238,7 @@ declare
 begin
     return case
         when rest ~ E'\\m(set_config|set_limit|setseed|isn_weak|lo_open|dblink\\w*|pg_settings|pg_temp\\w*)\\M'
-          or rest ~ E'\\minto\\s*(--|/[*]|\\m(temp|temporary|local|global)\\M)' then 'can change the session'
+            then 'can change the session'
         when rest ~ E'\\m(txid_\\w+|pg_current_xact_id\\w*|[xc]min|[xc]max)\\M|(::|\\mas\\s)\\s*xid\\M'
             then 'reads the identity of its transaction'
         when rest ~ E'\\mpg_(notify|logical_emit_message)\\M' then 'waits for the commit'

@@ -11,12 +11,14 @@ const SAVEPOINT_COMMANDS: [&str; 3] = ["savepoint", "release", "rollback"];
 const HARMLESS: &str = concat!(
     r"\bpg_(catalog|advisory_xact_lock(_shared)?|backend_pid|column_size|get_serial_sequence|sleep|typeof)\b",
     r"|\bmesh\.(read_saga|find_rows|record_rows|original_time)\b",
+    r"|(^|[()\n]|\*/)[ \t]*(insert|merge)\s+into\b",
 );
 
 const SUSPECTS: [(&str, &str); 9] = [
     (r";\s*\S", "is followed by another"),
     (r"\b(set_config|set_limit|setseed|isn_weak|lo_open|dblink\w*|pg_settings|pg_temp\w*)\b", "can change the session"),
-    (r"\binto\s*(--|/\*|\b(temp|temporary|local|global)\b)", "can change the session"),
+    // After any other word than `insert` or `merge`, it creates a table.
+    (r"\binto\b", "does more than read and write rows"),
     (
         r"\b(txid_\w+|pg_current_xact_id\w*|[xc]min|[xc]max)\b|(::|\bas\s)\s*xid\b",
         "reads the identity of its transaction",

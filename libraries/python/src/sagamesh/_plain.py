@@ -11,13 +11,15 @@ _SAVEPOINT_COMMANDS = {"savepoint", "release", "rollback"}
 # The exceptions to `_SUSPECTS`.
 _HARMLESS = re.compile(
     r"\bpg_(catalog|advisory_xact_lock(_shared)?|backend_pid|column_size|get_serial_sequence|sleep|typeof)\b"
-    r"|\bmesh\.(read_saga|find_rows|record_rows|original_time)\b",
+    r"|\bmesh\.(read_saga|find_rows|record_rows|original_time)\b"
+    r"|(^|[()\n]|\*/)[ \t]*(insert|merge)\s+into\b",
     _FLAGS,
 )
 _SUSPECTS = {
     r";\s*\S": "is followed by another",
     r"\b(set_config|set_limit|setseed|isn_weak|lo_open|dblink\w*|pg_settings|pg_temp\w*)\b": "can change the session",
-    r"\binto\s*(--|/\*|\b(temp|temporary|local|global)\b)": "can change the session",
+    # After any other word than `insert` or `merge`, it creates a table.
+    r"\binto\b": "does more than read and write rows",
     r"\b(txid_\w+|pg_current_xact_id\w*|[xc]min|[xc]max)\b": "reads the identity of its transaction",
     r"(::|\bas\s)\s*xid\b": "reads the identity of its transaction",
     r"\bpg_(notify|logical_emit_message)\b": "waits for the commit",

@@ -9,12 +9,14 @@ const SAVEPOINT_COMMANDS = new Set(["savepoint", "release", "rollback"]);
 const HARMLESS = [
   /\bpg_(catalog|advisory_xact_lock(_shared)?|backend_pid|column_size|get_serial_sequence|sleep|typeof)\b/gi,
   /\bmesh\.(read_saga|find_rows|record_rows|original_time)\b/gi,
+  /(^|[()\n]|\*\/)[ \t]*(insert|merge)\s+into\b/gi,
 ];
 
 const SUSPECTS: [RegExp, string][] = [
   [/;\s*\S/, "is followed by another"],
   [/\b(set_config|set_limit|setseed|isn_weak|lo_open|dblink\w*|pg_settings|pg_temp\w*)\b/i, "can change the session"],
-  [/\binto\s*(--|\/\*|\b(temp|temporary|local|global)\b)/i, "can change the session"],
+  // After any other word than `insert` or `merge`, it creates a table.
+  [/\binto\b/i, "does more than read and write rows"],
   [/\b(txid_\w+|pg_current_xact_id\w*|[xc]min|[xc]max)\b|(::|\bas\s)\s*xid\b/i, "reads the identity of its transaction"],
   [/\bpg_(notify|logical_emit_message)\b/i, "waits for the commit"],
   [/\b(pg_[a-z]|lock_timeout\b)/i, "uses the state of the server"],

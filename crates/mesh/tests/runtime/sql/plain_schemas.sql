@@ -45,6 +45,66 @@ begin
 end $$;
 
 -- case: plain
+create function control(ids integer[]) returns setof entry language plpgsql as $$
+#variable_conflict use_column
+<<whole>>
+declare
+    comment text := case when true then 'a' else 'b' end;
+    found_row entry;
+    n integer;
+begin
+    select note into strict comment from entry;
+    comment = case when n > 0 then comment else 'none' end;
+    ids[(1)] := 2;
+    found_row."note" := comment;
+    if (case when n > 0 then true end) then null; elsif n < 0 then assert false; else raise notice 'a'; end if;
+    case n when 1, 2 then n := 0; when 3 then n := 1; else return; end case;
+    foreach n in array ids loop continue when n = 1; exit; end loop;
+    <<rows>> for found_row in select * from entry loop return next found_row; end loop rows;
+    while n > 0 loop declare step integer := 1; begin n := n - step; end; end loop;
+    with gone as (delete from entry returning id) insert into entry (id) select id from gone returning id into n;
+    get diagnostics n = row_count;
+    return query (select * from entry);
+end whole $$;
+create function log() returns void language sql begin atomic insert into entry default values; delete from entry; end;
+
+-- case: plain
+create or replace function touch() returns trigger language plpgsql as $$
+declare changed record := new;
+begin
+    if tg_op = 'UPDATE' and new is distinct from old then changed."updated_at" = timezone('utc', current_timestamp); end if;
+    new.updated_at := coalesce(changed.updated_at, now());
+    perform from entry for update;
+    return new;
+end $$;
+
+-- case: the function public.touch is a trigger that writes other rows
+create or replace function touch() returns trigger language plpgsql as $$
+begin insert into entry (note) values (now()) on conflict do nothing; return new; end $$;
+
+-- case: the function public.touch is a trigger that writes other rows
+create or replace function touch() returns trigger language plpgsql as $$ begin update entry set note = new.updated_at; return new; end $$;
+
+-- case: the function public.touch is a trigger that writes other rows
+create table history (at timestamptz primary key default transaction_timestamp());
+create function "Keep version"() returns bigint language sql as $$ insert into history default values returning 1 $$;
+create or replace function helper() returns bigint language sql return "Keep version"();
+
+-- case: the function public.touch is a trigger that uses the time of the transaction
+create or replace function touch() returns trigger language plpgsql as $$
+begin if old.updated_at <> localtimestamp then new.balance := old.balance + 1; end if; return new; end $$;
+
+-- case: the function public.touch is a trigger that uses the time of the transaction
+create or replace function touch() returns trigger language plpgsql as $$
+begin new.balance := case when old.updated_at = now() then 0 else 1 end; return new; end $$;
+
+-- case: the trigger touch on table public.account uses the time of the transaction
+create or replace trigger touch before update on account for each row when (old.updated_at < current_timestamp) execute function touch();
+
+-- case: the table public.account has a rule that writes other rows
+create rule keep_version as on update to account do also insert into entry (note) values (now());
+
+-- case: plain
 create procedure migrate() language plpgsql as $$ begin execute 'select 1'; end $$;
 create function never_attached() returns trigger language plpgsql as $$ begin perform txid_current(); return null; end $$;
 
@@ -83,6 +143,33 @@ create function f() returns void language plpgsql as $$ begin perform '--'; crea
 -- case: does more than read and write rows
 create procedure migrate() language sql as 'select txid_current()';
 create function f() returns void language plpgsql as $$ begin call migrate(); end $$;
+
+-- case: does more than read and write rows
+create function f() returns void language plpgsql as $$ begin grant select on entry to public; end $$;
+
+-- case: does more than read and write rows
+create function f() returns void language plpgsql as $$ begin if true then null; else comment on table entry is 'a'; end if; end $$;
+
+-- case: does more than read and write rows
+create function f() returns void language plpgsql as $$ declare n integer; begin for n in 1 .. 2 loop analyze entry; end loop; end $$;
+
+-- case: does more than read and write rows
+create function f() returns void language plpgsql as $$ begin case when true then revoke all on entry from public; end case; end $$;
+
+-- case: does more than read and write rows
+create function f() returns void language plpgsql as $$ begin <<inner_block>> declare n integer; begin reindex table entry; end; end $$;
+
+-- case: does more than read and write rows
+create function f() returns void language plpgsql as $$ begin perform 1 into archive; end $$;
+
+-- case: does more than read and write rows
+create function f() returns void language plpgsql as $$ declare line text; begin for line in explain analyze create table archive as select 1 loop null; end loop; end $$;
+
+-- case: does more than read and write rows
+create function f() returns void language sql as $$ select 1; analyze entry $$;
+
+-- case: does more than read and write rows
+create function f() returns void language sql as $$ select * into archive from entry $$;
 
 -- case: can catch an error
 create function f() returns void language plpgsql as $$ begin perform 1; exception /* any */ when others then null; end $$;
