@@ -15,7 +15,8 @@ const OrderRefused = event("order_refused", order, { key: "id", end: true });
 export const service = sagamesh.service("shop", { db: () => typeorm(inject(DataSource)) });
 export const checkout = service.publisher("checkout", [OrderPlaced]);
 
-service.subscriber("fulfil", OrderPlaced, { publishes: [OrderShipped, OrderRefused] }, async (tx, { id, item }) => {
+const options = { publishes: [OrderShipped, OrderRefused], joinPool: true };
+service.subscriber("fulfil", OrderPlaced, options, async (tx, { id, item }) => {
   const isShipped = await inject(Warehouse).fulfil(id, item);
   tx.publish(isShipped ? OrderShipped : OrderRefused, { id, item });
 });

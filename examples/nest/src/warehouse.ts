@@ -1,4 +1,4 @@
-// Code that knows nothing of Sagamesh. Inside a handler, all of it writes in the handler's transaction.
+// Code that knows nothing of Sagamesh. In a handler with `joinPool`, all of it writes in that handler's transaction.
 
 import { Injectable } from "@nestjs/common";
 import { InjectRepository } from "@nestjs/typeorm";

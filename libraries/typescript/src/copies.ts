@@ -4,7 +4,7 @@
 // a shared package may come from another copy than the service.
 
 /** Raise this when the shape of a value in `processWide` changes, so that builds which disagree stay apart. */
-const LAYOUT = 2;
+const LAYOUT = 3;
 
 /** Gives every copy the value that the first one has passed under this name. */
 export function processWide<Value>(name: string, value: Value): Value {

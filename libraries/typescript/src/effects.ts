@@ -63,8 +63,8 @@ export interface Effects<Declared extends AnyEvent = never> extends Publishing<D
 /** A handler's transaction. */
 export interface Tx<Db, Declared extends AnyEvent = never> extends Effects<Declared> {
   /**
-   * The ORM's own transaction. The library commits it, so neither commit nor roll back yourself. The pool or client
-   * that you have given to `service` joins this transaction, except in `outsideTransaction`. Any other is outside it.
+   * The ORM's own transaction. The library commits it, so neither commit nor roll back yourself. Pass it to the code
+   * that the handler calls, because the adapter's pool or client fails in a handler: see `JoinOptions.joinPool`.
    *
    * Await every query. Once the handler has returned or thrown, `db` and everything made from it refuse further use. So
    * when one branch of a `Promise.all` fails, the other branches commit nothing.
@@ -100,6 +100,7 @@ export interface Emitter {
   readonly service: string;
   readonly name: string;
   readonly publishes: readonly AnyEvent[];
+  readonly joinPool?: boolean;
   /** The tables that its service captures. */
   readonly tables?: readonly CapturedTable[];
 }
@@ -133,7 +134,13 @@ interface Recorder {
 }
 
 /** Collects the effects of one run of a handler. The methods use no `this`, so a handler may destructure them. */
-export function recorder(emitter: Emitter, seed: string, inherited: Context = {}, causeKey?: string): Recorder {
+export function recorder(
+  emitter: Emitter,
+  seed: string,
+  inherited: Context = {},
+  causeKey?: string,
+  inTurn: (add: () => void) => unknown = (add) => add(),
+): Recorder {
   const { service, name, publishes } = emitter;
   const list: Effect[] = [];
   const context = { ...inherited };
@@ -145,7 +152,7 @@ export function recorder(emitter: Emitter, seed: string, inherited: Context = {}
   };
   const add = (effect: Effect) => {
     checkRunning();
-    list.push(effect);
+    inTurn(() => void list.push(effect));
   };
   const stage = (event: AnyEvent, data: unknown): Staged => {
     const type = typeOf(event, service);

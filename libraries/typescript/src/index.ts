@@ -30,4 +30,4 @@ export { personal } from "./schema.ts";
 export { service, type CronOptions, type Service } from "./service.ts";
 export type { SagaOptions } from "./state.ts";
 export type { StepEffects } from "./step.ts";
-export type { Call, CallOptions, Delivery, GaveUp, GiveUpOptions, SubscriberOptions } from "./subscriber.ts";
+export type { Call, CallOptions, Delivery, GaveUp, GiveUpOptions, JoinOptions, SubscriberOptions } from "./subscriber.ts";

@@ -16,7 +16,7 @@ import type { Hint } from "./hint.ts";
 import { toReply, type ReplyData } from "./reply.ts";
 import type { Pattern } from "./route.ts";
 import type { Secrets } from "./secrets.ts";
-import type { PublishOptions } from "./subscriber.ts";
+import type { JoinOptions, PublishOptions } from "./subscriber.ts";
 import { runHandler, runHook, type Claim } from "./tx.ts";
 
 /** A request before its body is read. */
@@ -29,7 +29,7 @@ export interface RequestHead {
 
 type UserId = string | number | null | undefined;
 
-export interface OperationOptions<Db, Declared extends AnyEvent, Path> extends PublishOptions<Declared> {
+export interface OperationOptions<Db, Declared extends AnyEvent, Path> extends PublishOptions<Declared>, JoinOptions {
   /**
    * The name under which the requests are stored. The default derives from the route, as in `post-orders-id-cancel`, so
    * set the name before you change the route.
@@ -222,12 +222,14 @@ export function waitSeconds(header: string): number | undefined {
 /** Reads the outcome at growing intervals until there is one or `signal` aborts. It holds no connection in between. */
 export async function awaitOutcome<Db>(
   database: Database<Db>,
-  { service, options: { outcome }, lanes }: Operation<Db>,
+  operation: Operation<Db>,
   { key, context, signal }: { key: string; context: Context; signal: AbortSignal },
 ): Promise<ReplyData | undefined> {
+  const { outcome } = operation.options;
+  const { lanes } = operation;
   if (!outcome) return undefined;
   const readIn = async (db: Db) =>
-    new Rollback(await runHook({ database, db }, service, (db) => outcome({ db, context }, key)));
+    new Rollback(await runHook({ database, db }, operation, (db) => outcome({ db, context }, key)));
   const read = () => (signal.aborted ? undefined : transactInTime(database, TIMEOUT_MS, readIn));
   const aborted = new Promise<undefined>((resolve) => signal.addEventListener("abort", () => resolve(undefined)));
   for (let pause = 20; !signal.aborted; pause = Math.min(pause * 1.5, 250)) {

@@ -10,6 +10,7 @@ import type { PublisherOptions } from "./http/record.ts";
 import { redoable, type Redoable } from "./redo.ts";
 import type { Registry } from "./registry.ts";
 import { checkSandbox, rerunChecks, sandboxDatabase } from "./sandbox.ts";
+import type { JoinOptions } from "./subscriber.ts";
 import { traced } from "./trace.ts";
 import { runPublisher } from "./tx.ts";
 
@@ -27,7 +28,7 @@ export function declarePublisher<Db, Declared extends AnyEvent>(
   registry: Registry<Db>,
   name: string,
   publishes: readonly Declared[],
-  options: PublisherOptions = {},
+  options: PublisherOptions & JoinOptions = {},
 ): Publisher<Db, Declared> & Redoable<Db, Declared> {
   const within: Publisher<Db, AnyEvent>["within"] = async (db, work, given = {}) =>
     traced("request", name, {}, async (traceparent) => {
@@ -57,7 +58,7 @@ export function declarePublisher<Db, Declared extends AnyEvent>(
       }
     });
   registry.checkDatabase(`the publisher ${name}`);
-  const emitter = registry.emitter("publisher", name, { publishes }, within);
+  const emitter = registry.emitter("publisher", name, { ...options, publishes }, within);
   registry.publishers.push({ ...emitter, options });
   if (options.recorded && sandboxDatabase()) rerunChecks.set(name, async () => tryTransaction(registry.database()));
   return redoable({ within } as Publisher<Db, Declared>, emitter, registry.redos);

@@ -10,7 +10,7 @@ import type { Operation } from "./operation.ts";
 import type { Redo } from "./redo.ts";
 import { copyForLog } from "./report.ts";
 import type { SagaDefinition, Step } from "./step.ts";
-import type { PublishOptions, Subscriber } from "./subscriber.ts";
+import type { JoinOptions, PublishOptions, Subscriber } from "./subscriber.ts";
 
 const BATCH_MAX = 256;
 
@@ -20,8 +20,8 @@ export interface ServiceOptions<Db> {
    * `postgres`. The library calls the function at the first use, with `MESH_DATABASE_URL`. A `TestBed` calls it with
    * the test's database. A function without a parameter needs no such variable.
    *
-   * Inside a handler, the adapter's pool or client joins the transaction of `tx.db`. See `outsideTransaction` for a
-   * second connection.
+   * Inside a handler, using the adapter's pool or client fails. Pass `tx.db`, or see `JoinOptions.joinPool` and
+   * `outsideTransaction`.
    *
    * The library watches the adapter's pool, and opens one more connection for its health check:
    *
@@ -40,8 +40,9 @@ export interface ServiceOptions<Db> {
    *
    * With Prisma 6's Rust engine, another driver for Prisma, or a `Database` that you write, the library cannot reach
    * the connection. It still tells outages from failures. But it notices neither silence nor savepoints, and it is up
-   * to the adapter to refuse queries after the handler has ended. Handlers share no transactions there, and your
-   * client does not join theirs. Prisma's then refuses a handler's write outside of `tx.db`.
+   * to the adapter to refuse queries after the handler has ended. Handlers share no transactions there, `joinPool`
+   * fails, and `outsideTransaction` uses the client's own pool. The library cannot guard the client behind a `Database`
+   * that you write.
    */
   db?: Database<Db> | ((url: string) => Database<Db>);
   /**
@@ -113,7 +114,7 @@ export class Registry<Db> {
     }
     this.service = service;
     this.options = options;
-    this.batchOf(`the service ${service}`, options);
+    this.batchOf(`the service ${service}`, { batch: options.batch });
     this.connected = typeof options.db === "function" ? undefined : options.db;
   }
 
@@ -145,7 +146,9 @@ export class Registry<Db> {
   }
 
   /** Checks a part's option `batch`, and gives it or else the service's. */
-  batchOf(what: string, { batch = this.options.batch ?? BATCH_MAX }: { batch?: number }): number {
+  batchOf(what: string, options: JoinOptions & { batch?: number }): number {
+    const { joinPool, batch = joinPool ? 1 : (this.options.batch ?? BATCH_MAX) } = options;
+    if (joinPool && batch !== 1) throw new TypeError(`${what} has \`joinPool\`, so it cannot be batched: remove \`batch\``);
     if (Number.isInteger(batch) && batch >= 1 && batch <= BATCH_MAX) return batch;
     throw new RangeError(`${what}: \`batch\` must be an integer from 1 to ${BATCH_MAX}`);
   }
@@ -170,7 +173,7 @@ export class Registry<Db> {
   emitter(
     kind: string,
     name: string,
-    options: PublishOptions<AnyEvent>,
+    options: PublishOptions<AnyEvent> & JoinOptions,
     run: unknown,
     ...consumed: AnyEvent[]
   ): Emitter {
@@ -184,6 +187,6 @@ export class Registry<Db> {
     if (taken)
       throw new TypeError(`${what} has the name of another ${taken} of ${this.service}: give it its own \`name\``);
     this.#kinds.set(name, kind);
-    return { service: this.service, name, publishes, tables: this.tables };
+    return { service: this.service, name, publishes, joinPool: options?.joinPool, tables: this.tables };
   }
 }

@@ -8,7 +8,7 @@ import { explain } from "./json.ts";
 import type { Registry } from "./registry.ts";
 import { load, type SagaOptions } from "./state.ts";
 import type { SagaDefinition, Step, StepEffects } from "./step.ts";
-import type { CycleOptions, Delivery, PublishOptions } from "./subscriber.ts";
+import type { CycleOptions, Delivery, JoinOptions, PublishOptions } from "./subscriber.ts";
 import { currentTransaction, type Open } from "./tx.ts";
 
 export interface StepOptions<Consumed extends AnyEvent, Declared extends AnyEvent>
@@ -64,7 +64,7 @@ export class Saga<State, Db = unknown> {
    */
   onWithTx<Consumed extends AnyEvent, Declared extends AnyEvent = never>(
     events: Consumed | readonly Consumed[],
-    options: StepOptions<NoInfer<Consumed>, Declared>,
+    options: StepOptions<NoInfer<Consumed>, Declared> & JoinOptions,
     run: (state: State, tx: Delivery<Db, NoInfer<Declared>>, event: Data<NoInfer<Consumed>>) => unknown,
   ): this {
     this.#registry.checkDatabase(`a step of the saga ${this.definition.name}`);
@@ -87,7 +87,7 @@ export class Saga<State, Db = unknown> {
 
   #add(
     events: AnyEvent | readonly AnyEvent[],
-    options: PublishOptions<AnyEvent> & CycleOptions & { key?: string; name?: string; batch?: number },
+    options: PublishOptions<AnyEvent> & CycleOptions & JoinOptions & { key?: string; name?: string; batch?: number },
     run: Step["run"],
     hasTransaction: boolean,
   ): this {

@@ -18,7 +18,15 @@ import { Saga } from "./saga.ts";
 import { personalFields } from "./schema.ts";
 import type { Secrets } from "./secrets.ts";
 import type { SagaOptions } from "./state.ts";
-import type { Call, CallOptions, Delivery, GiveUpOptions, PublishOptions, SubscriberOptions } from "./subscriber.ts";
+import type {
+  Call,
+  CallOptions,
+  Delivery,
+  GiveUpOptions,
+  JoinOptions,
+  PublishOptions,
+  SubscriberOptions,
+} from "./subscriber.ts";
 
 export interface CronOptions<Declared extends AnyEvent> extends PublishOptions<Declared> {
   /** The IANA time zone of the schedule. The default is UTC. */
@@ -140,7 +148,7 @@ export class Service<Db> {
     const name = options.name ?? (route.toLowerCase().match(/[a-z0-9]+/g) ?? []).join("-");
     const emitter = registry.emitter("operation", name, options, handle);
     const lanes = [Promise.resolve(), Promise.resolve()];
-    const runBatched = batchRequests(registry, registry.batchOf(route, { batch: options.batch ?? 1 }));
+    const runBatched = batchRequests(registry, registry.batchOf(route, { ...options, batch: options.batch ?? 1 }));
     const waitSeconds = Math.min(milliseconds(options.wait ?? 0) / 1000, WAIT_SECONDS_MAX);
     let found: Secrets | undefined;
     // The fields of a recursive type cannot be read while it is being declared.
@@ -186,12 +194,12 @@ export class Service<Db> {
 
   /**
    * Declares code that publishes from its own transactions, such as an existing route or an import job. Like an
-   * operation, a publisher has `tx.continueFlow` and `redo`.
+   * operation, a publisher has `tx.continueFlow` and `redo`. Its option `joinPool` applies to that redo.
    */
   publisher<Declared extends AnyEvent>(
     name: string,
     publishes: readonly Declared[],
-    options: PublisherOptions = {},
+    options: PublisherOptions & JoinOptions = {},
   ): Publisher<Db, Declared> & Redoable<Db, Declared> {
     return declarePublisher(this.registry, name, publishes, options);
   }

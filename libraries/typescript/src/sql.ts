@@ -13,8 +13,6 @@ const QUOTED = [
 ].join("|");
 const TOKEN = new RegExp(String.raw`--[^\n\r]*|/\*|${QUOTED}|(?<word>[${LETTER}][${LETTER}\d$]*)|\S`, "g");
 const COMMENT_MARK = /\/\*|\*\//g;
-const READING = new Set(["select", "with", "values", "table", "show", "set", "savepoint", "release", "rollback", "("]);
-const WRITING = new Set(["insert", "update", "delete", "merge", "into"]);
 
 /**
  * The tokens of a text, without its comments. A word comes with its ASCII letters in lower case, and a string or a
@@ -38,16 +36,6 @@ export function statements(text: string): string[][] {
     else all.at(-1)?.push(token);
   }
   return all;
-}
-
-/** Whether a text changes anything, by its words. It cannot tell what an application's function in a query does. */
-export function mayWrite(text: string): boolean {
-  return statements(text).some((words) => {
-    const isLock = (index: number) => words[index] === "update" && ["for", "key"].includes(words[index - 1] ?? "");
-    const writes = (word: string, index: number) =>
-      (WRITING.has(word) && !isLock(index)) || (word === "mesh" && words[index + 1] === ".");
-    return !READING.has(words[0] ?? "select") || words.some(writes);
-  });
 }
 
 /** The position after a block comment whose inside begins at `position`. Such comments nest. */

@@ -36,6 +36,19 @@ export interface PublishOptions<Declared extends AnyEvent> {
   publishes?: readonly Declared[];
 }
 
+export interface JoinOptions {
+  /**
+   * Lets the adapter's pool or client join this handler's transaction, for code that cannot take `tx.db`, such as a
+   * NestJS provider. Without it, using them in the handler fails. A handler with this option is never batched. The
+   * option also covers its `record`, `giveUp`, `reset`, `outcome` and `redo`.
+   *
+   * Each transaction of the pool, and each statement outside one, becomes a savepoint. Nested ones nest, and concurrent
+   * ones take turns. Everything in the handler's asynchronous context joins, so call a queue or a loader that other
+   * requests share in `outsideTransaction`.
+   */
+  joinPool?: boolean;
+}
+
 export interface CycleOptions {
   /** The most events that the handler publishes for one key. Set it to bound a cycle of events. */
   atMostPerKey?: number;
@@ -43,7 +56,8 @@ export interface CycleOptions {
   recurring?: boolean;
 }
 
-export interface CallOptions<Declared extends AnyEvent = never> extends PublishOptions<Declared>, CycleOptions {
+export interface CallOptions<Declared extends AnyEvent = never>
+  extends PublishOptions<Declared>, CycleOptions, JoinOptions {
   /** The number of attempts before the event becomes a dead letter. The default is 10. */
   attempts?: number;
   /** The first delay between attempts. The default is 250 ms. */
@@ -248,8 +262,8 @@ export function deliver<Db>(database: Database<Db>, subscriber: Subscriber<Db>, 
 /** Runs the reset hooks of a read model's subscribers. */
 export function reset<Db>(database: Database<Db>, subscribers: Subscriber<Db>[], ticket: unknown): Promise<unknown> {
   return deliverAlone(database, Math.max(...subscribers.map(timeoutOf)), ticket, async (claim) => {
-    for (const [hook, service] of new Map(subscribers.map(({ options, service }) => [options.reset, service]))) {
-      if (hook) await runHook(claim, service, (db) => hook({ db }));
+    for (const [hook, subscriber] of new Map(subscribers.map((subscriber) => [subscriber.options.reset, subscriber]))) {
+      if (hook) await runHook(claim, subscriber, (db) => hook({ db }));
     }
     return { effects: [] };
   });

@@ -1,13 +1,14 @@
 // Gives a handler its transaction, for as long as it runs.
 
-import { Guests } from "./connection/guests.ts";
+import { Unshareable } from "./batch/alone.ts";
 import { handlerFrames } from "./connection/hooks.ts";
+import { Join } from "./connection/join.ts";
 import { followSavepoints } from "./connection/savepoints.ts";
 import { sessionOf, type Session } from "./connection/session.ts";
 import { call, type Database } from "./database.ts";
 import { recorder, type Context, type Effect, type Emitter, type RequestTx } from "./effects.ts";
 import type { AnyEvent } from "./event.ts";
-import { running, type Running } from "./running.ts";
+import { running, type Running, type RunningHandler } from "./running.ts";
 
 /** An open transaction. */
 export interface Open<Db> {
@@ -39,39 +40,42 @@ export function currentTransaction(service: string): Open<unknown> | undefined {
   return current?.service === service ? (current.open as Open<unknown> | undefined) : undefined;
 }
 
-/** `own` are the guests that end with `work`. */
-async function enter<Result>(current: Running, work: () => Result | Promise<Result>, own?: Guests): Promise<Result> {
+async function enter<Result>(current: Running, work: () => Result | Promise<Result>): Promise<Result> {
   try {
     // An ORM sends its statement only when it is resolved, which has to happen in this context too.
-    const result = await running.run(current, () => Promise.resolve(work()));
-    while (own?.isAwaited) await own.returned();
-    own?.endWithSuccess();
-    return result;
-  } catch (error) {
-    own?.endWithFailure();
-    throw error;
+    return await running.run(current, () => Promise.resolve(work()));
   } finally {
     current.open = undefined;
   }
 }
 
 /**
- * Runs a hook that has a `db` and no effects. That `db` ends with the hook, and the application's pool joins it. The
- * `db` of an application's own adapter is passed on as it is.
+ * Runs a hook that has a `db` and no effects. That `db` ends with the hook. The `db` of an application's own adapter is
+ * passed on as it is.
  */
-export function runHook<Db, Result>(
+export async function runHook<Db, Result>(
   { database, db }: Open<Db>,
-  service: string,
+  { service, name, joinPool }: Pick<Emitter, "service" | "name" | "joinPool">,
   hook: (db: Db) => Result | Promise<Result>,
 ): Promise<Result> {
-  const run = (db: Db, guests?: Guests) => {
+  const session = sessionOf(db) as Session<unknown> | undefined;
+  const run = (db: Db) => {
     const open: Open<Db> = { database, db };
+    const handler: RunningHandler = { name, db, session, hasEnded: false };
     const frame = handlerFrames.get(db as object);
-    return enter({ service, open, guests }, () => (frame ? frame(() => hook(db)) : hook(db)), guests);
+    const work = () => (frame ? frame(() => hook(db)) : hook(db));
+    return enter({ service, open, handler, outsideDepth: 0 }, work).finally(() => (handler.hasEnded = true));
   };
-  const session = sessionOf(db);
+  if (joinPool && !session) throw new Error(`${name} has \`joinPool\`, but its adapter hides the connection: pass \`tx.db\``);
   if (!session) return run(db);
-  return session.lend((lent, client) => run(lent, new Guests(session as Session<unknown>, client)));
+  // A sidecar with the settings of an earlier build may still send a batch.
+  if (joinPool && session.screen) throw new Unshareable("it has the option `joinPool`");
+  return session.lend(async (lent, send) => {
+    session.join = joinPool ? new Join(session, lent, send) : undefined;
+    const result = await run(lent as Db);
+    await session.join?.drain();
+    return result;
+  });
 }
 
 /** Runs a handler with its `tx`, and returns its result and the effects for `mesh.apply`. */
@@ -82,7 +86,7 @@ export function runHandler<Db, Result>(
   handle: Handle<Db, Result>,
 ): Promise<Ran<Result>> {
   return runWithEffects(claim, emitter, context, (tx) =>
-    runHook(claim, emitter.service, (db) => handle(Object.assign(tx, { db }))),
+    runHook(claim, emitter, (db) => handle(Object.assign(tx, { db }))),
   );
 }
 
@@ -93,7 +97,8 @@ export function runPublisher<Db, Result>(
   context: Context,
   handle: Handle<Db, Result>,
 ): Promise<Ran<Result>> {
-  const current = { service: emitter.service, open: claim, guests: running.getStore()?.guests };
+  const { handler, outsideDepth = 0 } = running.getStore() ?? {};
+  const current = { service: emitter.service, open: claim, handler, outsideDepth };
   return runWithEffects(claim, emitter, context, (tx) => enter(current, () => handle(tx)));
 }
 
@@ -103,7 +108,9 @@ async function runWithEffects<Db, Result>(
   context: Context,
   handle: Handle<Db, Result>,
 ): Promise<Ran<Result>> {
-  const { effects, list, checkRunning, finish } = recorder(emitter, seed, context, causeKey);
+  // A joined transaction that rolls back must drop only its own effects, so those of other branches wait for their turn.
+  const inTurn = (add: () => void) => sessionOf(db)?.join?.inTurn(add) ?? add();
+  const { effects, list, checkRunning, finish } = recorder(emitter, seed, context, causeKey, inTurn);
   let flow: string | undefined;
   const continueFlow = (key: string | number) => {
     checkRunning();
@@ -113,6 +120,7 @@ async function runWithEffects<Db, Result>(
   let result: Result, areSavepointsKnown: boolean;
   try {
     result = await handle(Object.assign(effects, { db, continueFlow }));
+    await inTurn(() => undefined);
   } finally {
     finish();
     areSavepointsKnown = stopFollowing();

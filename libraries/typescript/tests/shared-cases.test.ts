@@ -21,7 +21,7 @@ import { encodeRecord } from "../src/http/record.ts";
 import { forLog, withoutSecrets } from "../src/redaction.ts";
 import { choices, variants, type Schema } from "../src/samples.ts";
 import { holdsSecret, isSecret } from "../src/secrets.ts";
-import { mayWrite, tokens } from "../src/sql.ts";
+import { tokens } from "../src/sql.ts";
 import { postgresError, random, stopClock } from "./harness.ts";
 import { startServer } from "./server.ts";
 
@@ -67,7 +67,6 @@ interface Files {
   "sql-cases.json": {
     tokens: { name: string; text: string; tokens: string[] }[];
     savepoints: { name: string; text: string; commands: string[][] }[];
-    writes: { name: string; text: string; may_write: boolean }[];
     fragments: string[];
   };
 }
@@ -95,10 +94,6 @@ await test("the tokens of SQL", () => {
   for (const { name, text, tokens: expected } of read("sql-cases.json").tokens) {
     assert.deepEqual([...tokens(text)], expected, name);
   }
-});
-
-await test("the statements that may write", () => {
-  for (const { name, text, may_write } of read("sql-cases.json").writes) assert.equal(mayWrite(text), may_write, name);
 });
 
 await test("the commands on savepoints", () => {

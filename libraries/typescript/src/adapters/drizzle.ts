@@ -7,6 +7,7 @@ import { sql, type SQL } from "drizzle-orm";
 import type { Client as Connection, Pool } from "../connection/driver.ts";
 import { isOverridden } from "../connection/hooks.ts";
 import { borrow } from "../connection/loan.ts";
+import { nestCallbacks } from "../connection/nesting.ts";
 import { applicationClients } from "../connection/savepoints.ts";
 import type { Database } from "../database.ts";
 import { onPool } from "./pool.ts";
@@ -28,6 +29,7 @@ export function drizzle<Db extends Transaction>(client: Client<Db>): Database<Db
     );
   }
   const pool = client.$client as unknown as Pool;
+  nestCallbacks(client, "transaction");
   return {
     ...onPool<Db>(
       pool,

@@ -5,12 +5,14 @@ import { EventEmitter } from "node:events";
 import type { Client as Connection, Pool } from "../connection/driver.ts";
 import { findHook, hookFinders, isOverridden, ownListener } from "../connection/hooks.ts";
 import { allowLoans, borrow, type Loan } from "../connection/loan.ts";
+import { nestCallbacks } from "../connection/nesting.ts";
+import { withOverflows } from "../connection/overflow.ts";
 import { applicationClients } from "../connection/savepoints.ts";
 import { sessionOf, type Wrap } from "../connection/session.ts";
 import type { Database } from "../database.ts";
 import { FOREVER_MS } from "../deadline.ts";
 import { onPool, type Pooled } from "./pool.ts";
-import { refuseStrayWrites, separateRequests } from "./prisma-requests.ts";
+import { refuseOtherRequests, separateRequests } from "./prisma-requests.ts";
 
 interface Transaction {
   $queryRawUnsafe(text: string, ...values: unknown[]): PromiseLike<unknown>;
@@ -67,10 +69,11 @@ function followClaims(pool: Pool): (answer: unknown) => Connection | undefined {
     client.connection?.on("dataRow", ({ fields: [first] }: { fields: unknown[] }) => {
       if (typeof first === "string" && first.startsWith('{"seed"')) answers.set(client, first);
     });
-  pool._clients.forEach(listen);
+  const clients = () => withOverflows(pool).flatMap(({ _clients }) => _clients);
+  clients().forEach(listen);
   const forget = (_: unknown, client: Connection) => answers.delete(client);
   pool.on("connect", listen).on("release", ownListener(forget));
-  return (answer) => pool._clients.find((client) => answers.get(client) === answer);
+  return (answer) => clients().find((client) => answers.get(client) === answer);
 }
 
 /**
@@ -85,7 +88,7 @@ export function prisma<PrismaClient extends Client>(client: PrismaClient): Datab
   const plain: Database<Db> = {
     // Prisma's own limit of five seconds would end a handler before its `timeout`.
     transaction: (work, timeoutMs) =>
-      interact((db) => refuseStrayWrites(db as object).then(() => work(db)), 10_000, timeoutMs),
+      interact((db) => refuseOtherRequests(db as object).then(() => work(db)), 10_000, timeoutMs),
     query: async (db, text, values) => (await (db as Transaction).$queryRawUnsafe(text, ...values)) as never,
     close: () => client.$disconnect(),
   };
@@ -93,6 +96,7 @@ export function prisma<PrismaClient extends Client>(client: PrismaClient): Datab
   const driver = driverOf(client);
   if (!driver) return plain;
 
+  nestCallbacks(client, "$transaction");
   const isWrapped = () => isOverridden(client, "$transaction");
   let pooled: Pooled<Db> | undefined;
   const attach = async () => {

@@ -1,12 +1,12 @@
 // Tells TypeORM's entity subscribers how a transaction has ended, once that is known.
 //
-// Inside a handler, TypeORM's commit is not sent. A subscriber that acted on it, by sending a mail for example, would
-// act on rows that may still be rolled back.
+// Inside a handler, TypeORM's commit is no real one. A subscriber that acted on it, by sending a mail for example,
+// would act on rows that may still be rolled back.
 
 import type { DataSource, QueryRunner } from "typeorm";
 
 import type { Hook } from "../connection/hooks.ts";
-import { sessionOf } from "../connection/session.ts";
+import { sessionOf, type Session } from "../connection/session.ts";
 import { Outage } from "../failure.ts";
 import { copyForLog } from "../report.ts";
 import { outsideTransaction } from "../running.ts";
@@ -60,31 +60,38 @@ export async function announcingEnd<Db, Result>(
   }
 }
 
+/**
+ * Marks the current place in a handler's transaction. The result makes an announcement once that transaction has ended,
+ * which learns what has become of this place.
+ */
+export function afterEnd(session: Session<unknown>): (announce: Announce) => Promise<void> {
+  const isUndone = session.join?.mark();
+  return async (announce) => {
+    const announceHere: Announce = (end) => announce(isUndone?.() ? "rolled back" : end);
+    const state = ends.get(session) ?? "unknown";
+    if (Array.isArray(state)) state.push(announceHere);
+    else await announceHere(state);
+  };
+}
+
 /** Holds back the end of the runner's outermost transaction, if `findSession` finds that it is part of a handler's. */
-export function holdBackEnd(
-  source: DataSource,
-  runner: QueryRunner,
-  findSession: () => Promise<object | undefined>,
-): void {
+export function holdBackEnd<Db>(source: DataSource, runner: QueryRunner, findSession: () => Session<Db> | undefined): void {
   if (!findTransactionHook(source)) return;
   const { broadcaster } = runner;
   const broadcast = broadcaster.broadcast.bind(broadcaster);
   broadcaster.broadcast = async (event, ...args) => {
     const isCommit = event === "AfterTransactionCommit";
     const isEnd = (isCommit || event === "AfterTransactionRollback") && !runner.isTransactionActive;
-    const session = isEnd ? await findSession() : undefined;
-    const state = session && ends.get(session);
-    if (!state) return broadcast(event, ...args);
+    const session = isEnd ? findSession() : undefined;
+    if (!session) return broadcast(event, ...args);
 
     // `save` takes its option `data` back when it returns.
     const { data } = runner;
-    const announce: Announce = async (end) => {
+    await afterEnd(session as Session<unknown>)(async (end) => {
       if (isCommit && end === "unknown") return;
       runner.data = data;
       await notify(source, runner, isCommit && end === "committed");
-    };
-    if (Array.isArray(state)) state.push(announce);
-    else await announce(state);
+    });
   };
 }
 
@@ -93,9 +100,11 @@ async function notify(source: DataSource, queryRunner: QueryRunner, isCommitted:
   const hook = isCommitted ? "afterTransactionCommit" : "afterTransactionRollback";
   const event = { dataSource: source, connection: source, queryRunner, manager: source.manager };
   for (const subscriber of source.subscribers) {
-    // The transaction has ended, so an error cannot fail its handler.
-    await outsideTransaction(() => subscriber[hook]?.(event)).catch((error: unknown) =>
-      console.error(`${hook} of ${subscriber.constructor.name} failed:`, copyForLog(error, undefined)),
-    );
+    await runTransactionHook(`${hook} of ${subscriber.constructor.name}`, () => subscriber[hook]?.(event));
   }
+}
+
+/** The hook's transaction has ended, so its error cannot fail the handler. */
+export async function runTransactionHook(name: string, hook: () => unknown): Promise<void> {
+  await outsideTransaction(hook).catch((error: unknown) => console.error(`${name} failed:`, copyForLog(error, undefined)));
 }

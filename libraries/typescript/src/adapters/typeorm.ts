@@ -1,18 +1,20 @@
 // The adapter for TypeORM.
 
-import type { DataSource, EntityManager } from "typeorm";
+import type { DataSource, EntityManager, QueryRunner } from "typeorm";
 
 import { overlay, type Client, type Pool } from "../connection/driver.ts";
-import { hostOf } from "../connection/guests.ts";
 import { findHook, handlerFrames, hookFinders } from "../connection/hooks.ts";
+import { joinedSession } from "../connection/joined-client.ts";
+import { expectBegin, nestCallbacks } from "../connection/nesting.ts";
 import { readQuery, skip } from "../connection/queries.ts";
 import { applicationClients } from "../connection/savepoints.ts";
-import { sessionOf, type Wrap } from "../connection/session.ts";
+import { sessionOf, type Session, type Wrap } from "../connection/session.ts";
 import type { Database } from "../database.ts";
 import { within } from "../deadline.ts";
-import { running } from "../running.ts";
+import { currentHandler } from "../running.ts";
 import { onPool, type Pooled } from "./pool.ts";
 import { announcingEnd, findTransactionHook, holdBackEnd } from "./typeorm-hooks.ts";
+import { holdBackMethodHooks } from "./typeorm-transactional.ts";
 
 /** The statements with which TypeORM begins and ends a transaction. */
 const FRAME = /^(START TRANSACTION|SET TRANSACTION ISOLATION LEVEL .*|COMMIT|ROLLBACK)$/;
@@ -25,8 +27,8 @@ const adapted = new WeakSet<DataSource>();
  * Takes a `DataSource` of the type `postgres`, and initializes it at the first use unless you have. `tx.db` is an
  * `EntityManager` in a transaction, at the source's `isolationLevel`.
  *
- * Inside a handler, the source's repositories and entity subscribers join that transaction. A subscriber's
- * `afterTransactionCommit` or `afterTransactionRollback` waits until it has ended.
+ * The source's repositories work in a handler only if it has `joinPool`. An entity subscriber's `afterTransactionCommit`
+ * and `afterTransactionRollback`, and the commit hooks of typeorm-transactional, wait for the handler's commit.
  */
 export function typeorm(source: DataSource): Database<EntityManager> {
   if (source.options.type !== "postgres") {
@@ -98,7 +100,7 @@ function wrap(source: DataSource): Wrap<EntityManager> {
     const runner = source.driver.createQueryRunner("master");
     runner.connect = async () => connection;
     const manager = source.createEntityManager(runner);
-    holdBackEnd(source, runner, async () => sessionOf(manager));
+    holdBackEnd(source, runner, () => sessionOf(manager));
     // Subscribers then see one transaction for each handler, and can write until it commits.
     handlerFrames.set(manager, (handle) =>
       manager.transaction(async () => {
@@ -114,17 +116,46 @@ function wrap(source: DataSource): Wrap<EntityManager> {
   };
 }
 
-/** Each call of a repository makes a query runner. In a handler, the pool gives that the handler's connection. */
+/** Each call of a repository makes a query runner. In a handler, the pool refuses or joins it. */
 function adaptRunners(source: DataSource): void {
   if (adapted.has(source)) return;
   adapted.add(source);
+  nestCallbacks(source.manager, "transaction");
   const create = source.createQueryRunner.bind(source);
   source.createQueryRunner = (mode) => {
-    const guests = running.getStore()?.guests;
-    if (!guests || guests.session.pool !== poolOf(source)) return create(mode);
-    // A replica lacks the handler's rows.
-    const runner = create("master");
-    holdBackEnd(source, runner, async () => hostOf(await runner.connect()));
+    const { session, hasEnded } = currentHandler() ?? {};
+    if (!session || session.pool !== poolOf(source)) return create(mode);
+    // A replica lacks the handler's rows, and its pool would refuse nothing.
+    const runner = create(hasEnded ? mode : "master");
+    if (session.join) {
+      holdBackHooks(source, runner);
+      nestAfterStart(runner);
+    }
     return runner;
   };
+}
+
+/** A runner that connects after the handler's end gets an ordinary connection, and its hooks need not wait. */
+function holdBackHooks(source: DataSource, runner: QueryRunner): void {
+  const connect = runner.connect.bind(runner);
+  let session: Session<unknown> | undefined;
+  runner.connect = async () => {
+    const client: Client = await connect();
+    session = joinedSession(client);
+    if (session) holdBackMethodHooks(source, session);
+    return client;
+  };
+  holdBackEnd(source, runner, () => session);
+}
+
+/** Puts the code after `startTransaction` into that transaction, such as the entity subscribers of a `save`. */
+function nestAfterStart(runner: QueryRunner): void {
+  const start = runner.startTransaction.bind(runner);
+  // Until the runner's function has awaited something, it shares its context with its caller's other branches.
+  queueMicrotask(() => {
+    runner.startTransaction = (level) => {
+      if (!runner.isTransactionActive) expectBegin();
+      return start(level);
+    };
+  });
 }

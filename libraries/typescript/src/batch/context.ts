@@ -21,7 +21,7 @@ export function hasMutableStore(): boolean {
 let canListStores: boolean | undefined;
 
 /** Node.js has no API for this. It keeps the stores on each resource: one by one up to version 22, and then in a map. */
-function currentStores(): unknown[] {
+export function currentStores(): unknown[] {
   const resource = new AsyncResource("sagamesh.stores");
   return Object.getOwnPropertySymbols(resource).flatMap((key) => {
     const value: unknown = Reflect.get(resource, key);

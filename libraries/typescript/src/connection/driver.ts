@@ -32,6 +32,7 @@ export interface Client extends EventEmitter {
 
 export interface Pool extends EventEmitter {
   connect(...args: unknown[]): Promise<Client>;
+  end(...args: unknown[]): unknown;
   readonly Client: new (options: object) => Client;
   readonly options: { readonly max: number; readonly connectionTimeoutMillis?: number };
   readonly idleCount: number;

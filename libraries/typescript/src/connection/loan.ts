@@ -1,14 +1,16 @@
 // Runs an ORM's transaction on a connection that is in a transaction already.
 //
 // Neither Drizzle nor Prisma can be given a connection. Both take one from their pool, so the pool hands out the lent
-// one instead. The same wrapper of the pool hands out the guests of `guests.ts`.
+// one instead. The same wrapper of the pool decides what a handler gets from it.
 
 import { AsyncLocalStorage } from "node:async_hooks";
 
 import { Interruption } from "../failure.ts";
-import { outsideTransaction, running } from "../running.ts";
+import { poolRefusal, running, type RunningHandler } from "../running.ts";
 import { overlay, type Client, type Pool } from "./driver.ts";
 import { wrappedMethods } from "./hooks.ts";
+import { joinedClient } from "./joined-client.ts";
+import { overflowPool } from "./overflow.ts";
 
 /** The statements with which an ORM begins and ends its transaction. */
 const FRAME = /^(begin\b|set transaction isolation level |commit$|rollback$)/i;
@@ -24,7 +26,7 @@ export interface Loan {
 const loans = new AsyncLocalStorage<Loan>();
 const lending = new WeakSet<object>();
 
-/** Lets a pool, or a prototype of pools, hand out loans and guests. Outside of handlers it works as before. */
+/** Lets a pool, or a prototype of pools, hand out loans and guard its use in handlers. Elsewhere it works as before. */
 export function allowLoans(pools: Pool): void {
   if (lending.has(pools)) return;
   lending.add(pools);
@@ -36,11 +38,12 @@ export function allowLoans(pools: Pool): void {
       loan.client = undefined;
       return Promise.resolve(client);
     }
-    const guests = running.getStore()?.guests;
-    if (guests?.session.pool !== this) return connect.apply(this, args);
-    // Work that the handler has left behind must not miss its rows.
-    const later = () => outsideTransaction(() => connect.call(this));
-    const connecting = Promise.resolve(guests.admit() ?? guests.session.ended.then(later));
+    const { handler, outsideDepth = 0 } = running.getStore() ?? {};
+    if (handler?.session?.pool !== this) return connect.apply(this, args);
+    // The socket of a new connection would keep the handler's context, and run other users' callbacks in it.
+    const take = (pool: Pool) => running.run(undefined, () => connect.call(pool));
+    const connecting =
+      outsideDepth > 0 ? take(overflowPool(this, handler.hasEnded ? 0 : outsideDepth)) : connectIn(handler, () => take(this));
     const [report] = args;
     if (typeof report !== "function") return connecting;
     connecting.then(
@@ -50,6 +53,17 @@ export function allowLoans(pools: Pool): void {
     return undefined as never;
   };
   wrappedMethods.set(pools.connect, connect);
+}
+
+/** Gives the connection for code in a handler's context. `take` gives an ordinary one. */
+async function connectIn(handler: RunningHandler, take: () => Promise<Client>): Promise<Client> {
+  const join = handler.session?.join;
+  // A joined transaction that is open at the handler's end goes on, together with the work inside it.
+  if (join && (!handler.hasEnded || join.root.innermost() !== join.root)) return joinedClient(join);
+  if (!handler.hasEnded) throw poolRefusal(handler);
+  // Work that the handler has left behind must not miss its rows.
+  await handler.session?.ended;
+  return take();
 }
 
 /** Runs `work` in the ORM's `transaction`, whose own begin and commit are not sent. */

@@ -9,7 +9,9 @@ import { Interruption, isUnavailable, Outage, type ServerError } from "../failur
 import { transactionName } from "./backends.ts";
 import { overlay, type Answer, type Client, type Pool } from "./driver.ts";
 import { endsTransaction } from "./endings.ts";
-import { inCallersContext, readQuery, refuse, skip } from "./queries.ts";
+import type { Join } from "./join.ts";
+import type { Send } from "./local-settings.ts";
+import { defer, inCallersContext, readQuery, refuse, skip } from "./queries.ts";
 import type { Watch } from "./watch.ts";
 
 /** A rollback waits behind a statement that is still running. After this time the connection is given up instead. */
@@ -64,12 +66,12 @@ export class Session<Db> {
   readonly client: Client;
   /** Its isolation level. */
   level = "";
-  /** How many statements it has been given through `lend`. */
-  sent = 0;
   /** Resolves after the commit or the rollback. */
   readonly ended: Promise<void>;
   /** It is set while handlers share the transaction. */
   screen: Screening | undefined;
+  /** It is set if the handler has `joinPool`. */
+  join: Join | undefined;
   readonly #wrap: Wrap<Db>;
   /** The SQLSTATEs that this connection has reported. */
   readonly #reported = new Set<string>();
@@ -103,11 +105,13 @@ export class Session<Db> {
     });
     let hasEnded = true;
     try {
-      const result = await session.#race(session.lend((db) => work(db)));
+      const result = await session.race(session.lend((db) => work(db)));
       await session.#commit();
       return result;
     } catch (error) {
       session.#isOpen = false;
+      // A branch that saw its joined statement succeed would go on, and commit the rest of its work alone.
+      session.#reject(new Error(ENDED));
       hasEnded = await session.#rollBack();
       throw session.#cause ?? session.#outage ?? error;
     } finally {
@@ -130,14 +134,13 @@ export class Session<Db> {
   }
 
   /**
-   * Runs `work` with a `db` of its own, and the client behind that. Once `work` has ended, neither of them nor anything
-   * made from them reaches the connection.
+   * Runs `work` with a `db` of its own, and a function that sends a statement without waiting for its turn. Once `work`
+   * has ended, neither of them nor anything made from them reaches the connection.
    */
-  lend<Result>(work: (db: Db, client: Client) => Promise<Result>): Promise<Result> {
+  lend<Result>(work: (db: Db, send: Send) => Promise<Result>): Promise<Result> {
     let isLent = true;
-    const query = (...args: unknown[]) => {
+    const send = (...args: unknown[]) => {
       const { text, isCustom } = readQuery(args);
-      this.sent++;
       if (isLent && this.#isOpen && text && endsTransaction(text)) this.abort(new Interruption(STRAYED));
       if (!isLent || !this.#isOpen) return refuse(this.#cause ?? new Error(ENDED), args);
       try {
@@ -148,12 +151,16 @@ export class Session<Db> {
       }
       return this.client.query(...inCallersContext(args));
     };
+    const query = (...args: unknown[]) => {
+      const { join } = this;
+      return join ? defer(args, send, (start) => join.unlessStalled(join.inTurn(start))) : send(...args);
+    };
     const onRaw = () => isLent && this.screen?.refuse("it takes the insides of its connection");
     const lent = overlay(this.client, { query, release: () => undefined }, onRaw);
     return this.#wrap(lent, async (db) => {
       sessions.set(db as object, this as Session<unknown>);
       try {
-        return await this.#race(work(db, lent));
+        return await this.race(work(db, send as Send));
       } finally {
         isLent = false;
       }
@@ -174,6 +181,11 @@ export class Session<Db> {
     return cause;
   }
 
+  /** Gives the result of `work`, unless the transaction fails first. */
+  race<Result>(work: Promise<Result>): Promise<Result> {
+    return Promise.race([work, this.#aborted]);
+  }
+
   /** Whether an error can have come from this connection, and not from another database. */
   hasReported({ code }: ServerError): boolean {
     return !this.client.connection || this.#reported.has(code);
@@ -181,7 +193,7 @@ export class Session<Db> {
 
   async #commit(): Promise<void> {
     this.#isOpen = false;
-    const { command } = await this.#race(this.client.query("commit"));
+    const { command } = await this.race(this.client.query("commit"));
     // PostgreSQL answers the commit of a failed transaction with a rollback, and no error.
     if (command === "COMMIT") return;
     throw Object.assign(new Error("the transaction had failed"), { severity: "ERROR", code: "25P02" });
@@ -191,10 +203,6 @@ export class Session<Db> {
   async #rollBack(): Promise<boolean> {
     if (this.#isAbandoned && !this.client.readyForQuery) return false;
     return within(ROLLBACK_WITHIN_MS, this.client.query("rollback")).then(Boolean, () => false);
-  }
-
-  #race<Result>(work: Promise<Result>): Promise<Result> {
-    return Promise.race([work, this.#aborted]);
   }
 
   /** Returns the function that stops listening. */

@@ -9,11 +9,12 @@ import { setTimeout as sleep } from "node:timers/promises";
 
 import { limit, within } from "../deadline.ts";
 import { Busy, Outage } from "../failure.ts";
-import { running } from "../running.ts";
+import { outsideTransaction, running } from "../running.ts";
 import { terminate, unattended, type Suspect } from "./backends.ts";
 import type { Client, Pool } from "./driver.ts";
 import { ownListener } from "./hooks.ts";
 import { hangUp, isFull, logIn } from "./outside.ts";
+import { withOverflows } from "./overflow.ts";
 
 /** The server is asked after so long without a byte of the answer, and then again at this interval. */
 const SUSPECT_AFTER_MS = 3000;
@@ -89,13 +90,9 @@ export class Watch {
     }
   }
 
-  /** A transaction of the library never joins another, also if a handler has caused it. */
-  #connect(): Promise<Client> {
-    return running.run(undefined, () => this.pool.connect());
-  }
-
   async #acquire(): Promise<Client> {
-    const connecting = this.#connect();
+    // A transaction of the library never joins another, also if a handler has caused it.
+    const connecting = outsideTransaction(() => this.pool.connect());
     const client = await (this.pool.options.connectionTimeoutMillis
       ? connecting
       : within(CONNECT_WITHIN_MS, connecting));
@@ -152,7 +149,7 @@ export class Watch {
   #tick(): void {
     if (this.#spare && (this.pool.ending || performance.now() > this.#spare.until)) this.#keep(undefined);
     const suspects = [];
-    for (const client of this.pool._clients) {
+    for (const client of withOverflows(this.pool).flatMap((pool) => pool._clients)) {
       const wait = this.#countWait(client);
       const own = this.#own.get(client);
       const patienceMs = own?.wasIdle ? SUSPECT_BEGIN_AFTER_MS : SUSPECT_AFTER_MS;
@@ -197,7 +194,10 @@ export class Watch {
 
   /** Connections fall silent together, and each idle one would stall its next user. */
   #discardIdle(): void {
-    for (let idle = this.pool.idleCount; idle > 0; idle--) this.#connect().then(discard, () => undefined);
+    for (const pool of withOverflows(this.pool)) {
+      const connect = () => running.run(undefined, () => pool.connect());
+      for (let idle = pool.idleCount; idle > 0; idle--) connect().then(discard, () => undefined);
+    }
   }
 }
 

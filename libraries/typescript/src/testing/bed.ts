@@ -173,7 +173,7 @@ export class TestBed<Db> {
   /** The stored state of a saga. It is undefined until a step has changed it. */
   state<State>(saga: Saga<State, Db>, key: string | number): Promise<State | undefined> {
     const [database, { service }] = [this.#database, this.#registry];
-    return this.transaction((db) => runHook({ database, db }, service, () => saga.read(key)));
+    return this.transaction((db) => runHook({ database, db }, { service, name: "state" }, () => saga.read(key)));
   }
 
   /** Runs queries of the test, to prepare rows or to check them. */
