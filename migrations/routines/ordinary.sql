@@ -185,7 +185,7 @@ begin
         if found then
             update mesh.saga_state s
             set state = new_state, version = (saga_left ->> 'version')::integer, steps = s.steps + 1, keyed_by_field = fields,
-                quiet_from = case when has_ended then now() end
+                quiet_from = case when has_ended then now() end, flow_id = (ticket ->> 'flow')::uuid
             where s.saga = saga_name and s.key = own_key;
             return applied;
         end if;

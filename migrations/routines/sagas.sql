@@ -123,7 +123,7 @@ begin
         returning s.id
     ), saved as (
         update mesh.saga_state s
-        set state = new_state, version = new_version, steps = s.steps + 1,
+        set state = new_state, version = new_version, steps = s.steps + 1, flow_id = (ticket ->> 'flow')::uuid,
             quiet_from = case when ended then greatest(now(), (
                 select max(due_at) from mesh.scheduled
                 where partition_key = any (step.spellings) and id not in (select id from cancelled))) end,
@@ -141,9 +141,12 @@ begin
 end
 $$;
 
+-- A negative version marks a state whose personal fields have expired. No step can load such a state, but it can still be read.
 create or replace function mesh.read_saga(saga text, key text) returns text language sql stable
 as $$
-    select coalesce((select pg_catalog.json_build_object('state', s.state, 'version', s.version)::pg_catalog.text from mesh.saga_state s
+    select coalesce((select pg_catalog.json_build_object('state', s.state, 'version', pg_catalog.abs(s.version),
+                                                         'expired', s.version < 0)::pg_catalog.text
+                     from mesh.saga_state s
                      where s.saga = read_saga.saga and s.key = (select mesh.saga_key(read_saga.saga, read_saga.key))
                        and s.state is not null), 'null')
 $$;

@@ -21,6 +21,9 @@ pub use sightings::{Sightings, Similar};
 /// The most ids in one request, which then fits into NATS's default `max_payload`. Also the most flows in one erasure.
 pub const IDS_MAX: usize = 20_000;
 
+/// The store under which a service counts its encrypted replies.
+pub const ENCRYPTED_REPLIES: &str = "encrypted replies";
+
 /// The observer's name among the services.
 pub const OBSERVER: &str = "mesh-observer";
 
@@ -129,6 +132,13 @@ pub struct Record<'a> {
     pub text: &'a [u8],
 }
 
+impl Record<'_> {
+    /// The id that assigns it to one [`Scope`].
+    fn id(&self) -> Uuid {
+        self.flow.or(self.about.first().copied()).unwrap_or_default()
+    }
+}
+
 /// The searchable text of a message.
 pub fn text_of(message: &envelope::RawMessage) -> Vec<u8> {
     let headers = message.headers.iter().map(|(_, value)| value.as_bytes());
@@ -152,7 +162,7 @@ pub fn step_id(occurrence: Uuid, key: &str) -> Uuid {
     envelope::ids::flow(&format!("step {occurrence} {key}"))
 }
 
-/// The id under which a query names every saga state with this key.
+/// The id under which a query names the saga states of this key, if neither the stream nor the observer has a flow with it.
 pub fn state_id(key: &str) -> Uuid {
     envelope::ids::flow(&format!("state {key}"))
 }

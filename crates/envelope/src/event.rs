@@ -65,6 +65,8 @@ pub trait Event: Serialize + DeserializeOwned + Send + Sync + 'static {
     const KEY_FIELD: Option<&'static str> = None;
     /// Whether it begins a flow.
     const IS_ENTRY: bool = false;
+    /// The fields of the body that hold personal data. A saga's fields of these names expire after its end.
+    const PERSONAL_FIELDS: &'static [&'static str] = &[];
 
     /// The ordering key: the entity that the event is about. Order is guaranteed between events of one key.
     fn key(&self) -> String;

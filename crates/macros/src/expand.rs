@@ -35,6 +35,7 @@ pub(crate) fn event(input: &DeriveInput) -> Result<TokenStream> {
                 &[#(::sagamesh_contracts::derived::Twin::of::<#also_published>()),*];
             const KEY_FIELD: ::std::option::Option<&'static str> = ::std::option::Option::Some(#key_name);
             const IS_ENTRY: bool = #is_entry;
+            const PERSONAL_FIELDS: &'static [&'static str] = <Self as ::sagamesh_contracts::Contract>::PERSONAL;
 
             fn key(&self) -> ::std::string::String {
                 #key_text(&self.#key_ident)

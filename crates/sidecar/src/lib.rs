@@ -91,9 +91,12 @@ async fn run_service(Relay { service: name, arguments }: Relay) -> ExitCode {
         Err(error) => return exit_code(Err(error)),
     };
     match settings::read(&name, variable) {
-        Ok(settings::Sidecar { subscribers, events, library, tables, offers, personal }) => {
+        Ok(settings::Sidecar { subscribers, events, library, tables, offers, personal, sagas }) => {
             let complete = Box::new(move |service| {
-                let service = library.into_iter().fold(service, Service::with_library);
+                let mut service = library.into_iter().fold(service, Service::with_library);
+                for (saga, fields) in sagas {
+                    service = service.with_personal_state(&saga, fields);
+                }
                 tables.into_iter().fold(service, Service::capture).with_remote_acts(offers, personal)
             });
             Service::sidecar_main(name.leak(), build, arguments, subscribers, events, complete).await

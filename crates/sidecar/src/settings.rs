@@ -32,6 +32,8 @@ pub(crate) struct Sidecar {
     pub(crate) offers: Vec<RemoteOffer>,
     /// The names of the program's personal fields, which an operator's correction must keep out of the stream.
     pub(crate) personal: Vec<&'static str>,
+    /// Each saga's name, and the personal fields of its state.
+    pub(crate) sagas: Vec<(String, &'static [&'static str])>,
 }
 
 /// The settings that all requests to the program share.
@@ -67,6 +69,7 @@ pub(crate) fn read(service: &str, variable: impl Fn(&str) -> Option<String>) -> 
         Sender { program, signer, health: health.transpose()?, schemas: schemas.unwrap_or_default(), is_replay };
     let offers = declared.offered.iter().map(|offered| sender.schemas.offer(offered)).collect();
     let personal = declared.personal().map(|name| &*name.clone().leak()).collect();
+    let sagas = declared.sagas.iter().map(|saga| (saga.name.clone(), leaked(saga.personal.clone()))).collect();
     let mut subscribers = Vec::new();
     let mut of_library = Vec::new();
     for subscriber in std::mem::take(&mut declared.subscribers) {
@@ -84,13 +87,16 @@ pub(crate) fn read(service: &str, variable: impl Fn(&str) -> Option<String>) -> 
         let webhook = sender.webhook("the library", Address::Path(String::new()), Policy::DEFAULT, false)?;
         library = Some(library::new(declared, LibraryProgram { webhook, schemas: sender.schemas, hints }, of_library));
     }
-    Ok(Sidecar { subscribers: Some(subscribers), events, library, tables, offers, personal })
+    Ok(Sidecar { subscribers: Some(subscribers), events, library, tables, offers, personal, sagas })
 }
 
 /// The runtime's names live as long as the process.
+fn leaked(names: Vec<String>) -> &'static [&'static str] {
+    names.into_iter().map(|name| &*name.leak()).collect::<Vec<_>>().leak()
+}
+
 fn table(CapturedTable { name, keys, personal, as_found }: CapturedTable) -> Table {
-    let personal = Vec::from_iter(personal.into_iter().map(|column| &*column.leak()));
-    let table = Table::new(name.leak()).personal(personal.leak());
+    let table = Table::new(name.leak()).personal(leaked(personal));
     let table = if as_found { table.as_found() } else { table };
     keys.into_iter().fold(table, |table, (column, field)| table.key(column.leak(), field.leak()))
 }

@@ -78,7 +78,8 @@ export function describe<Db>(registry: Registry<Db>): unknown {
     sagas: [...registry.sagas.values()].map(({ name, version, schema, steps }) => ({
       name,
       version,
-      personal: personalFields(schema),
+      // A state's field is also personal if it is named like a personal field of a consumed event.
+      personal: [...new Set([schema, ...steps.map(({ event }) => event.schema)].flatMap(personalFields))],
       steps: steps.map((step) => ({
         ...describeConsumer(step),
         key: step.key,

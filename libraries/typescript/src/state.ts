@@ -40,6 +40,10 @@ export class DroppedField extends Reject {
 /** Converts a stored state to the saga's type, or gives the initial one for null. Errors call it `noun`. */
 export function load(saga: StateType, stored: unknown, storedVersion: number, noun = "the stored state"): unknown {
   const what = `${noun} of the saga ${saga.name}`;
+  if (storedVersion < 0) {
+    const remedy = "discard this event, or set them with `meshctl flows correct` and redrive it";
+    throw new Reject(`the saga ${saga.name} has ended, and its personal fields have expired: ${remedy}`);
+  }
   if (stored !== null && storedVersion > saga.version) {
     // No rejection, since a newer replica may be on its way.
     throw new Error(`${what} has version ${storedVersion}, and this build knows only version ${saga.version}`);

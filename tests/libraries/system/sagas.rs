@@ -26,6 +26,35 @@ async fn flow_of(probe: &Probe, event: &str, key: &str) -> String {
 }
 
 /// Continues with the open order `other`.
+async fn a_value_in_different_fields_is_erased_only_in_a_named_one(probe: &Probe, replica: &Replica) {
+    let number = phone("other");
+    replica.expect(202, &format!("/parcels/{number}/weight"), &[], json!({ "grams": 1_000 })).await;
+    flow_of(probe, "parcel_weighed", &number).await;
+    let erase = format!("erase --value {number} --force --yes");
+    let refusal = probe.project.expect(2, &erase).await.err;
+    assert!(refusal.contains("\n  id\n") && refusal.contains("\n  phone\n"), "{refusal}");
+
+    let erased = probe.project.expect(0, &format!("{erase} --field id")).await.out;
+    assert!(erased.contains(&format!("phone: {number}")), "{erased}");
+    let events = |key| format!("exists (select from mesh.outbox_sent where partition_key = '{key}')");
+    let state = "exists (select from mesh.saga_state where key = 'other')";
+    assert_eq!(probe.value(&format!("select ({}, {}, {state})", events(&*number), events("other"))).await, "(f,t,t)");
+}
+
+/// The state names no flow, as one that an earlier release has written.
+async fn a_state_without_a_flow_is_left_to_the_operator(probe: &Probe, replica: &Replica) {
+    begin(probe, replica, "older").await;
+    let flow = flow_of(probe, "order_placed", "older").await;
+    execute(&probe.pool, "update mesh.saga_state set flow_id = null; delete from mesh.saga_step").await;
+    let erase = format!("erase --flow {flow} --force --yes --json");
+    let report = json_in(&probe.project.expect(1, &erase).await.out);
+    let id = report["undecided"][0].as_str().unwrap();
+    assert_eq!(report["left"][id]["text"], "order older", "{report}");
+    probe.project.expect(0, &format!("{erase} --also {id}")).await;
+    assert_eq!(probe.value("select count(*) from mesh.saga_state where key = 'older'").await, "0");
+}
+
+/// Continues with the open order `other`.
 async fn a_parcel_with_the_key_of_an_order_is_erased_alone(probe: &Probe, replica: &Replica, api: &observer::Api) {
     replica.expect(202, "/parcels/other/weight", &[], json!({ "grams": 1_000 })).await;
     let order = flow_of(probe, "order_placed", "other").await;
@@ -39,6 +68,8 @@ async fn a_parcel_with_the_key_of_an_order_is_erased_alone(probe: &Probe, replic
     let shown = probe.project.expect(0, &format!("flows show {order}")).await.out;
     assert!(!shown.contains("ParcelWeighed"), "{shown}");
 
+    // The janitor does this after four weeks.
+    execute(&probe.pool, "delete from mesh.saga_step").await;
     probe.project.expect(0, &format!("erase --flow {parcel} --force --yes")).await;
     assert_eq!(probe.value("select count(*) from mesh.saga_state where key = 'other'").await, "1");
     assert_eq!(probe.value(&format!("select count(*) from mesh.flow where flow_id = '{parcel}'")).await, "0");
@@ -147,7 +178,9 @@ async fn a_saga_shows_in_the_tools_meets_its_deadline_and_is_erased() {
     probe.project.expect(0, &format!("erase --value {} --yes", phone("late"))).await;
     assert_eq!([copies("late").await, copies("other").await], ["(f,f,f)", "(t,t,t)"]);
     probe.project.expect(1, "flows show late").await;
+    a_value_in_different_fields_is_erased_only_in_a_named_one(&probe, &replica).await;
     a_parcel_with_the_key_of_an_order_is_erased_alone(&probe, &replica, &api).await;
+    a_state_without_a_flow_is_left_to_the_operator(&probe, &replica).await;
     a_flow_of_two_things_is_erased_only_by_its_id(&probe, &replica).await;
     the_tools_name_the_delivery_that_blocks_a_key(&probe, &replica, &api).await;
     an_act_is_queued_behind_the_dead_letter_until_its_redrive(&probe, &api).await;
@@ -161,7 +194,8 @@ async fn two_replicas_share_sagas_requests_and_cron() {
     let count = std::cell::Cell::new(0);
     let shared = wait::until("steps on both replicas", PATIENCE, || async {
         let id = format!("order-{}", count.replace(count.get() + 1));
-        let key = [("idempotency-key", id.as_str())];
+        let key = uuid::Uuid::new_v4().to_string();
+        let key = [("idempotency-key", key.as_str())];
         let order = json!({ "id": id, "phone": "", "wait_ms": 600_000 });
         for replica in [&first, &second] {
             replica.expect(202, "/orders", &key, order.clone()).await;
@@ -178,4 +212,31 @@ async fn two_replicas_share_sagas_requests_and_cron() {
     assert!(first.sidecar.shutdown(PATIENCE).await.success());
     first.program.kill9().await;
     burst.finish(&probe, &second).await;
+}
+
+/// The saga does not mark `phone` itself, but the event that it consumes does.
+#[tokio::test]
+async fn the_personal_fields_of_an_ended_saga_expire_until_an_operator_restores_them() {
+    for adapter in [PG, PSYCOPG] {
+        let probe = Probe::new(adapter, &[]).await;
+        let replica = probe.start().await;
+        begin(&probe, &replica, "old").await;
+        finish(&replica, "old", "b").await;
+        probe.until_stored("old", COMPLETED).await;
+        let flow = flow_of(&probe, "order_placed", "old").await;
+        assert!(replica.sidecar.shutdown(PATIENCE).await.success());
+        replica.program.kill9().await;
+        execute(&probe.pool, "update mesh.saga_state set quiet_from = quiet_from - interval '15 days'").await;
+
+        let replica = probe.start().await;
+        probe.until("select array(select json_object_keys(state)) from mesh.saga_state", "{parts}").await;
+        replica.expect(202, "/work", &[], json!({ "id": "old", "how": "saga" })).await;
+        probe.until("select count(*) from probe_row where (kind, key, note) = ('phone', 'old', '')", 1).await;
+        finish(&replica, "old", "b").await;
+        probe.until("select count(*) from mesh.dead_letter where detail ~ 'personal fields have expired'", 1).await;
+
+        probe.project.expect(0, &format!("flows correct {flow} --set phone=unknown --because INC-1 --yes")).await;
+        probe.project.expect(0, "dead redrive --service probe --key old --because INC-1 --yes").await;
+        probe.until("select count(*) from mesh.dead_letter", 0).await;
+    }
 }

@@ -46,6 +46,9 @@ pub struct Scope {
     from: Uuid,
     until: Option<Uuid>,
     pub(super) also: BTreeSet<String>,
+    /// Sent even if it is empty, so that a service which cannot erase encrypted replies refuses the call.
+    #[serde(default)]
+    pub(super) fields: BTreeSet<String>,
 }
 
 /// Messages that an erasure deletes from the event stream.
@@ -85,6 +88,8 @@ pub struct Plan {
     pub keys: BTreeSet<Uuid>,
     /// The ids of the similar texts that are erased too.
     pub also: BTreeSet<String>,
+    /// The fields in which the value means the person. If there are none, it does in every field.
+    pub fields: BTreeSet<String>,
 }
 
 impl Call {
@@ -122,7 +127,7 @@ impl Scope {
 impl Plan {
     /// The scope of all records, for a search without calls.
     pub fn scope(&self) -> Scope {
-        Scope { also: self.also.clone(), ..Scope::default() }
+        Scope { also: self.also.clone(), fields: self.fields.clone(), ..Scope::default() }
     }
 
     /// The calls that together visit every record once.

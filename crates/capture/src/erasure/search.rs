@@ -1,8 +1,12 @@
 //! Selects the records of an erasure. A record that holds the value is selected; one that only resembles it is listed.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
-use super::{Record, Request, Scope, SearchResult, Sightings};
+use envelope::ids;
+use uuid::Uuid;
+
+use super::sightings::id_of;
+use super::{ENCRYPTED_REPLIES, Record, Request, Scope, SearchResult, Sightings, state_id};
 use crate::personal::{BadValue, Needle, Resemblance, pieces};
 
 /// Selects the records for one request.
@@ -38,9 +42,10 @@ impl<'a> Search<'a> {
         Ok(Self { request, found: SearchResult::default(), sightings: Sightings::default(), scope, value })
     }
 
-    /// Whether a record's text holds the value, or a chosen similar text.
+    /// Whether an event's text holds the value, or a chosen similar text.
     pub fn is_quoted_in(&self, text: &[u8]) -> bool {
-        examine(self.value.as_ref(), &self.scope, "", &Record { text, ..Record::default() }, &mut Sightings::default())
+        let event = Record { flow: Some(Uuid::nil()), text, ..Record::default() };
+        examine(self.value.as_ref(), &self.scope, "", &event, &mut Sightings::default())
     }
 
     /// Whether the text has the value's letters anywhere, and so may give it away.
@@ -57,7 +62,7 @@ impl<'a> Search<'a> {
     /// preview, and unless it is forced, work that did.
     pub fn selects(&mut self, store: &str, record: &Record<'_>) -> bool {
         let Request { query, order, .. } = self.request;
-        if !self.scope.covers(record.flow.or(record.about.first().copied()).unwrap_or_default()) {
+        if !self.scope.covers(record.id()) {
             return false;
         }
         let mut is_quoted = || examine(self.value.as_ref(), &self.scope, store, record, &mut self.sightings);
@@ -65,7 +70,59 @@ impl<'a> Search<'a> {
             Some(flow) => query.flows.contains(&flow) || order.is_none() && is_quoted(),
             None => record.about.iter().any(|id| query.events.contains(id) || query.flows.contains(id)) || is_quoted(),
         };
-        if !is_selected || record.is_open && order.as_ref().is_some_and(|order| !order.force) {
+        is_selected && self.take(store, record)
+    }
+
+    /// Like [`Search::selects`], for a reply that only its client can decrypt. Any such reply may hold a value.
+    pub fn selects_encrypted(&mut self, reply: &Record<'_>) -> bool {
+        match self.value {
+            Some(_) => self.scope.covers(reply.id()) && self.take(ENCRYPTED_REPLIES, reply),
+            None => self.selects(ENCRYPTED_REPLIES, reply),
+        }
+    }
+
+    /// Like [`Search::selects`], for the saga state `name`, whose last step was in `last_flow`. A state belongs to that flow if
+    /// they have the same key. An equal key alone proves nothing, since user 1 is not order 1, so the operator decides then.
+    pub fn selects_state(&mut self, store: &str, name: &str, last_flow: Option<Uuid>, mut state: Record<'_>) -> bool {
+        let query = &self.request.query;
+        let key = name.split_once(' ').map_or(name, |(_saga, key)| key);
+        let is_key_named = query.events.contains(&state_id(key));
+        if let Some(own) = key.parse().ok().or(last_flow.filter(|flow| ids::is_flow_of(*flow, key))) {
+            if is_key_named {
+                self.found.flows.insert(own);
+            }
+            state.about = vec![own];
+            return self.selects(store, &state);
+        }
+        state.about = last_flow.is_none().then(|| state_id(key)).into_iter().collect();
+        if self.selects(store, &state) {
+            return true;
+        }
+        let namesake = query.flows.range(ids::namesakes(ids::flow(key))).next().copied();
+        if namesake.is_none() {
+            return false;
+        }
+        if self.sightings.saw_similar(&[name.to_owned()].into(), &self.scope.also, store, namesake) {
+            return self.take(store, &state);
+        }
+        if last_flow.is_none() || is_key_named {
+            self.sightings.undecided.insert(id_of(name));
+        }
+        false
+    }
+
+    /// Like [`Search::selects`], for the record of the last step of the saga state `name`, which decides about that state.
+    pub fn selects_last_step(&mut self, store: &str, name: &str, step: &Record<'_>) -> bool {
+        let is_selected = self.selects(store, step);
+        if is_selected {
+            self.sightings.chosen.insert(id_of(name), name.to_owned());
+        }
+        is_selected
+    }
+
+    /// Counts a selected record, unless the order spares it.
+    fn take(&mut self, store: &str, record: &Record<'_>) -> bool {
+        if record.is_open && self.request.order.as_ref().is_some_and(|order| !order.force) {
             return false;
         }
         *self.found.counts.entry(store.to_owned()).or_default() += 1;
@@ -90,9 +147,20 @@ fn examine(
 ) -> bool {
     let Some((needle, resemblance)) = value.filter(|(_, it)| it.may_be_in(record.text)) else { return false };
     let (equal, others): (Vec<_>, Vec<_>) = pieces(record.text).into_iter().partition(|piece| needle.equals(piece));
-    equal.iter().filter_map(|piece| piece.field.as_deref()).for_each(|field| sightings.saw_field(field));
-    !equal.is_empty() || {
-        let similar: BTreeSet<String> = others.iter().flat_map(|piece| resemblance.excerpts(&piece.text)).collect();
+    let mut holders: BTreeMap<String, &str> =
+        equal.iter().filter_map(|piece| Some((piece.field.clone()?, piece.text.as_str()))).collect();
+    // A key or a header usually repeats a field of the same record, so it counts only where no field has the value.
+    if let Some(piece) = equal.first().filter(|_| holders.is_empty()) {
+        holders.insert(format!("mesh.{}", if record.flow.is_some() { "headers" } else { store }), &piece.text);
+    }
+    let (named, unnamed): (Vec<_>, Vec<_>) =
+        holders.into_iter().partition(|(field, _)| scope.fields.is_empty() || scope.fields.contains(field));
+    for (field, _) in &named {
+        sightings.saw_field(field, record.flow.is_some());
+    }
+    !named.is_empty() || {
+        let unnamed = unnamed.iter().map(|(field, text)| format!("{field}: {text}"));
+        let similar = unnamed.chain(others.iter().flat_map(|piece| resemblance.excerpts(&piece.text))).collect();
         sightings.saw_similar(&similar, &scope.also, store, record.flow)
     }
 }

@@ -18,13 +18,19 @@ const FLOWS_MAX: usize = 3;
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Sightings {
-    /// The JSON fields that hold the value itself.
+    /// The fields of events that hold the value itself.
     pub fields: BTreeSet<String>,
+    /// The fields that hold it in other records, unless those belong to a flow of the query.
+    #[serde(default)]
+    pub other_fields: BTreeSet<String>,
     /// The similar texts that the operator has chosen to erase too, by id.
     pub chosen: BTreeMap<String, String>,
     /// The similar texts in records that stay, by id.
     pub similar: BTreeMap<String, Similar>,
-    /// Whether there are more of those than are listed.
+    /// The ids of the similar texts that stand for saga states, which may be those of the query's flows.
+    #[serde(default)]
+    pub undecided: BTreeSet<String>,
+    /// Whether there are more similar texts than are listed.
     pub has_more: bool,
     /// The places that may hold the value, and that an erasure cannot clear.
     pub beyond_reach: BTreeSet<String>,
@@ -45,7 +51,9 @@ pub struct Similar {
 impl Sightings {
     /// Adds those of another page or store. `prefix` goes before the names of its stores.
     pub fn add(&mut self, other: Self, prefix: &str) {
-        other.fields.iter().for_each(|field| self.saw_field(field));
+        self.fields.extend(other.fields);
+        self.other_fields.extend(other.other_fields);
+        self.undecided.extend(other.undecided);
         self.chosen.extend(other.chosen);
         self.has_more |= other.has_more;
         self.beyond_reach.extend(other.beyond_reach.iter().map(|place| format!("{prefix}{place}")));
@@ -55,9 +63,15 @@ impl Sightings {
         }
     }
 
-    pub(super) fn saw_field(&mut self, name: &str) {
-        if self.fields.len() < FIELDS_MAX {
-            self.fields.insert(shortened(name));
+    /// The fields that hold the value, in records of any kind.
+    pub fn all_fields(&self) -> BTreeSet<String> {
+        &self.fields | &self.other_fields
+    }
+
+    pub(super) fn saw_field(&mut self, name: &str, is_in_event: bool) {
+        let fields = if is_in_event { &mut self.fields } else { &mut self.other_fields };
+        if fields.len() < FIELDS_MAX {
+            fields.insert(shortened(name));
         }
     }
 
@@ -93,7 +107,7 @@ impl Sightings {
     }
 }
 
-fn id_of(text: &str) -> String {
+pub(super) fn id_of(text: &str) -> String {
     hex::encode(&Sha256::digest(text)[..6])
 }
 

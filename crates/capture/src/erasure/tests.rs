@@ -195,6 +195,59 @@ fn a_similar_text_is_shown_in_its_context_and_erased_only_when_it_is_chosen() {
 }
 
 #[test]
+fn a_value_is_erased_only_in_the_named_fields_and_listed_in_the_others() {
+    let request = asking("100250");
+    let events: [&[u8]; 5] = [
+        b"100250\0{\"order_id\":100250,\"customer_id\":7}",
+        br#"{"order_id":7,"customer_id":100250}"#,
+        br#"{"mesh.body":"{\"customer_id\":\"100250\"}"}"#,
+        br#"{"order":{"lines":[{"sku":1},100250]},"customer":{"id":100250}}"#,
+        b"100250\0{}",
+    ];
+    let search = |fields: &[&str]| {
+        let plan = Plan { fields: fields.iter().map(ToString::to_string).collect(), ..Plan::default() };
+        let mut search = Search::within(&request, plan.scope()).unwrap();
+        let selected = events.map(|text| search.selects("EVT", &event(text)));
+        let is_key_selected = search.selects("key_version", &Record { text: b"100250", ..Record::default() });
+        (selected, is_key_selected, search.sightings)
+    };
+    let fields = json!(search(&[]).2.all_fields());
+    assert_eq!(
+        fields,
+        json!(["customer.id", "customer_id", "mesh.headers", "mesh.key_version", "order.lines", "order_id"])
+    );
+
+    let (selected, is_key_selected, seen) = search(&["customer_id", "customer.id"]);
+    assert_eq!((selected, is_key_selected), ([false, true, true, true, false], false));
+    let left: BTreeSet<&str> = seen.similar.values().map(|similar| similar.text.as_str()).collect();
+    assert_eq!(left, ["mesh.headers: 100250", "mesh.key_version: 100250", "order_id: 100250"].into());
+}
+
+#[test]
+fn a_saga_state_goes_with_the_flow_of_its_last_step_and_an_equal_key_alone_is_only_listed() {
+    let [order, user] = [1, 2].map(|kind| Uuid::from_u128(envelope::ids::flow("R-1").as_u128() ^ kind));
+    let other = Uuid::from_u128(7);
+    let fate = |query: &Query, name: &str, last_flow| {
+        let request = Request { query: query.clone(), order: None, cursor: None };
+        let mut search = Search::new(&request).unwrap();
+        let is_selected = search.selects_state("saga_state", name, last_flow, Record::default());
+        let Sightings { similar, undecided, .. } = search.sightings;
+        (is_selected, similar.len(), undecided.len(), search.found.flows.first().copied())
+    };
+    let by_id = Query { flows: [order].into(), ..Query::default() };
+    assert_eq!(fate(&by_id, "order R-1", Some(order)), (true, 0, 0, None));
+    assert_eq!(fate(&by_id, "signup R-1", Some(user)), (false, 0, 0, None));
+    assert_eq!(fate(&by_id, "stock pen", Some(order)), (false, 0, 0, None));
+    assert_eq!(fate(&by_id, "loyalty R-1", Some(other)), (false, 1, 0, None));
+    assert_eq!(fate(&by_id, "order R-1", None), (false, 1, 1, None));
+
+    let by_key = Query { flows: [envelope::ids::flow("R-1")].into(), events: [state_id("R-1")].into(), value: None };
+    assert_eq!(fate(&by_key, "order R-1", Some(order)), (false, 0, 0, Some(order)), "the next search has its flow");
+    assert_eq!(fate(&by_key, "order R-1", None), (true, 0, 0, None));
+    assert_eq!(fate(&by_key, "loyalty R-1", Some(other)), (false, 1, 1, None));
+}
+
+#[test]
 fn an_order_spares_flows_and_work_that_the_preview_did_not_show() {
     let [shown, new] = [1, 2].map(Uuid::from_u128);
     let selects = |force: Option<bool>, flow, is_open| {

@@ -36,7 +36,7 @@ pub struct BadValue;
 #[derive(Debug)]
 pub(crate) struct Piece {
     pub(crate) text: String,
-    /// The JSON name that came last before it.
+    /// The names of the JSON fields around it, joined by dots.
     pub(crate) field: Option<String>,
     is_name: bool,
 }
@@ -64,6 +64,11 @@ impl Needle {
         pieces(bytes).iter().any(|piece| self.equals(piece))
     }
 
+    /// Whether it is a mail address or a UUID, which means the same in every field. A number or a name does not.
+    pub fn is_unique(&self) -> bool {
+        self.is_word
+    }
+
     pub(crate) fn spelling(&self) -> &str {
         &self.spellings[0]
     }
@@ -85,7 +90,7 @@ pub(crate) fn pieces(bytes: &[u8]) -> Vec<Piece> {
     let mut pieces = Vec::new();
     for field in bytes.split(|byte| *byte <= 1) {
         if tokens::is_json(field) {
-            push_json(field, &mut pieces);
+            push_json(field, &mut Vec::new(), &mut pieces);
         } else {
             pieces.push(Piece { text: String::from_utf8_lossy(field).into_owned(), field: None, is_name: false });
         }
@@ -93,21 +98,35 @@ pub(crate) fn pieces(bytes: &[u8]) -> Vec<Piece> {
     pieces
 }
 
-fn push_json(json: &[u8], pieces: &mut Vec<Piece>) {
-    let mut field = None;
-    for token in tokens::scan(json, &BTreeSet::new()).into_iter().filter(|token| token.kind != TokenKind::Syntax) {
-        let text = token.text();
-        let is_name = token.kind == TokenKind::Name;
-        if is_name {
-            field = Some(text.clone());
-        }
-        // A recorded request has its body as a string.
-        if text.trim_start().starts_with(['{', '[']) && tokens::is_json(text.as_bytes()) {
-            push_json(text.as_bytes(), pieces);
-        } else {
-            pieces.push(Piece { text, field: field.clone().filter(|_| !is_name), is_name });
+/// `path` has the current field name of each enclosing object.
+fn push_json(json: &[u8], path: &mut Vec<String>, pieces: &mut Vec<Piece>) {
+    for token in tokens::scan(json, &BTreeSet::new()) {
+        match (token.kind, token.bytes) {
+            (TokenKind::Syntax, b"{") => path.push(String::new()),
+            (TokenKind::Syntax, b"}") => drop(path.pop()),
+            (TokenKind::Syntax, _) => {}
+            (TokenKind::Name, _) => {
+                path.pop();
+                pieces.push(Piece { text: token.text(), field: field_at(path), is_name: true });
+                path.push(token.text());
+            }
+            _ => {
+                let text = token.text();
+                // A recorded request has its body as a string.
+                if text.trim_start().starts_with(['{', '[']) && tokens::is_json(text.as_bytes()) {
+                    push_json(text.as_bytes(), path, pieces);
+                } else {
+                    pieces.push(Piece { text, field: field_at(path), is_name: false });
+                }
+            }
         }
     }
+}
+
+/// Leaves out the runtime's own wrappers, such as `mesh.body`, so that a field has one name in a request and in an event.
+fn field_at(path: &[String]) -> Option<String> {
+    let names: Vec<&str> = path.iter().map(String::as_str).filter(|name| !name.starts_with("mesh.")).collect();
+    (!names.is_empty()).then(|| names.join("."))
 }
 
 /// Lower case, not Unicode's case folding, which takes `Weiß` for `Weiss`.

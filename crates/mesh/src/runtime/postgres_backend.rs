@@ -16,6 +16,7 @@ use crate::base::context::ServiceContext;
 use crate::base::errors::Refused;
 use crate::delivery::Registry;
 use crate::handler::mesh::Mesh;
+use crate::handler::saga::outline::SagaOutline;
 use crate::handler::tx::{Database, ROUTE_PROBED, Worker};
 use crate::http;
 use crate::maintenance::janitor::{self, Janitor};
@@ -165,7 +166,7 @@ impl Backend for Service {
         }
         lifecycle.spawn_essential("wake", wake::run(Arc::clone(broker), Arc::clone(context), soft.clone()));
         if *role != Role::Sandbox {
-            spawn_maintenance(config, &mesh, &database.sessions, broker);
+            spawn_maintenance(config, &mesh, &database.sessions, broker, &self.sagas);
             lifecycle
                 .spawn_essential("schedule", scheduler::run(pools.work.clone(), Arc::clone(context), soft.clone()));
             let recovery = Recovery::new(&mesh, broker, config, self.registry.clone(), self.replay.clone())
@@ -245,7 +246,7 @@ fn relays(role: Role, config: &Config) -> bool {
 
 /// Starts the reconciler and the janitor, which one replica runs for all, the shared poll, and the watchers for blocked vacuum
 /// and for transactions stranded by a clock step.
-fn spawn_maintenance(config: &Config, mesh: &Mesh, sessions: &Sessions, broker: &Arc<Broker>) {
+fn spawn_maintenance(config: &Config, mesh: &Mesh, sessions: &Sessions, broker: &Arc<Broker>, sagas: &[SagaOutline]) {
     let lifecycle = mesh.lifecycle();
     let retention = config.retention;
     let parts = || (mesh.pool().clone(), Arc::clone(mesh.context()), Arc::clone(broker), lifecycle.soft().clone());
@@ -254,7 +255,7 @@ fn spawn_maintenance(config: &Config, mesh: &Mesh, sessions: &Sessions, broker: 
     lifecycle
         .spawn_essential("reconcile", Reconciler::new(sessions.clone(), context, connection, soft, settings).run());
     let (pool, context, connection, soft) = parts();
-    lifecycle.spawn_essential("janitor", Janitor::new(pool, context, connection, soft, retention).run());
+    lifecycle.spawn_essential("janitor", Janitor::new(pool, context, connection, soft, retention, sagas).run());
     let (_, context, _, soft) = parts();
     lifecycle.spawn_essential("poll", poll::run(sessions.clone(), context, soft));
     let (pool, context, _, soft) = parts();

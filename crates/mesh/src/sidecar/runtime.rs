@@ -30,4 +30,14 @@ impl Service {
         self.remote_operations = Some(RemoteOperations { program, operations, recorded_publishers });
         self
     }
+
+    /// For `meshctl sidecar`: names the personal fields of a saga that [`Service::with_library`] has added.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_personal_state(mut self, saga: &str, fields: &'static [&'static str]) -> Self {
+        if let Some(outline) = self.sagas.iter_mut().find(|outline| outline.name == saga) {
+            outline.personal = fields;
+        }
+        self
+    }
 }

@@ -7,10 +7,12 @@ mod side_streams;
 mod stores;
 mod value;
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use anyhow::bail;
 use capture::erasure::{Order, Plan, Query, Request, Search, state_id};
+use capture::personal::Needle;
 use clap::{ArgGroup, Args};
 use cli_base::clock;
 use cli_base::confirm::confirm;
@@ -20,6 +22,7 @@ use client::broker::Broker;
 use client::declarations;
 use client::operation;
 use client::selection::Selection;
+use envelope::ids;
 use project::permissions::OPERATOR;
 use uuid::Uuid;
 
@@ -42,6 +45,9 @@ pub(crate) struct Erase {
     /// Read the value from a file, which keeps it out of the shell's history and the process list
     #[arg(long, value_name = "FILE")]
     value_file: Option<PathBuf>,
+    /// A field in which the value means the person, as the preview names it; several may be separated by commas
+    #[arg(long, value_name = "NAME", value_delimiter = ',', conflicts_with = "flow")]
+    field: Vec<String>,
     /// A flow, by its id or the key that started it; may be repeated
     #[arg(long, value_name = "KEY")]
     flow: Vec<FlowName>,
@@ -70,14 +76,25 @@ impl Erase {
         let broker = Broker::connect(&selection.resolve()?, OPERATOR).await?;
         let declarations = declarations::of_mesh(&broker, selection.project()?.as_ref()).await?;
         let stores = Stores::discover(&broker, &declarations, &self.skip).await?;
+        let ambiguous = ambiguous_value(&plan)?;
+        let mut keys: Vec<String> = ambiguous.iter().cloned().collect();
         for name in &self.flow {
             let name = name.look_up(&broker).await?;
             plan.query.flows.insert(name.id());
-            // A saga's state outlives the events, and the key can mean nothing else.
+            // A saga's state outlives the events, so the services may still know the key's flow.
             plan.query.events.extend(name.unknown_key().map(state_id));
+            keys.extend(name.unknown_key().map(str::to_owned));
         }
         let survey = stores.survey_whole_flows(&mut plan).await?;
+        let fields = survey.sightings.all_fields();
+        if ambiguous.is_some() && self.field.is_empty() && !self.order.dry_run {
+            refuse_different_fields(&fields)?;
+        }
+        refuse_namesakes(&survey, &keys)?;
         self.refuse_mixed_flows(&survey)?;
+        for field in self.field.iter().filter(|field| !fields.contains(*field)) {
+            say(format_args!("--field {} selects nothing", Escaped(field)));
+        }
         for id in self.also.iter().filter(|id| !survey.sightings.chosen.contains_key(*id)) {
             say(format_args!("--also {} is none of the similar texts, and selects nothing", Escaped(id)));
         }
@@ -140,6 +157,41 @@ impl Erase {
         let mut plan = Plan::default();
         plan.query = request.query;
         plan.also = self.also.iter().cloned().collect();
+        plan.fields = self.field.iter().cloned().collect();
         Ok(plan)
     }
+}
+
+/// The value, if it may mean different things in different places, as the number of a customer and of an order does.
+fn ambiguous_value(plan: &Plan) -> anyhow::Result<Option<String>> {
+    let Some(value) = &plan.query.value else { return Ok(None) };
+    Ok((!Needle::new(value)?.is_unique()).then(|| value.clone()))
+}
+
+fn refuse_different_fields(fields: &BTreeSet<String>) -> anyhow::Result<()> {
+    if fields.len() <= 1 {
+        return Ok(());
+    }
+    let lines: Vec<String> = fields.iter().map(|field| format!("\n  {}", Escaped(field))).collect();
+    Err(Failure::usage(format!(
+        "nothing was erased, because the value is in different fields, and may be another person's in some:{}\n\
+         Name those in which it means your person with --field NAME, and check the result with --dry-run",
+        lines.concat()
+    )))
+}
+
+/// Refuses a key that has led to several flows, such as those of user 1 and of order 1.
+fn refuse_namesakes(survey: &Survey, keys: &[String]) -> anyhow::Result<()> {
+    let flows = survey.total().flows;
+    for key in keys {
+        let lines: Vec<String> = flows.range(ids::namesakes(ids::flow(key))).map(|id| format!("\n  {id}")).collect();
+        if lines.len() > 1 {
+            return Err(Failure::usage(format!(
+                "nothing was erased, because these flows have the same key, and may be different people's:{}\n\
+                 Preview each with --flow FLOW_ID --dry-run, and erase your person's by its id",
+                lines.concat()
+            )));
+        }
+    }
+    Ok(())
 }

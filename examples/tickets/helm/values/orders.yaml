@@ -43,6 +43,7 @@ sidecar:
     revision = 1
 
     [sagas.order]
+    personal = ["email"]
     version = 1
 
     [sagas.order.steps.order-on-cancellation-requested]

@@ -188,7 +188,9 @@ def _saga(saga: type[Saga], steps: list[SagaStep]) -> dict[str, Any]:
         _consumer(it, key=it.key, transaction=it.has_transaction or None, batch=None if it.batch == 1 else it.batch)
         for it in steps
     ]
-    return present(name=declared.name, version=declared.version, personal=personal_fields(saga), steps=described)
+    # A state's field is also personal if it is named like a personal field of a consumed event.
+    personal = [name for model in [saga, *(it.event for it in steps)] for name in personal_fields(model)]
+    return present(name=declared.name, version=declared.version, personal=[*dict.fromkeys(personal)], steps=described)
 
 
 def _operation(it: Operation) -> dict[str, Any]:

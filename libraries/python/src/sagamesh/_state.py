@@ -24,6 +24,9 @@ class DroppedField(Reject):
 def load(saga: type[S], stored: Any, version: int, noun: str = "the stored state") -> S:
     """Reads a stored state, and upcasts it one version at a time. Errors call it `noun`."""
     declared = saga.__saga__
+    if version < 0:
+        remedy = "discard this event, or set them with `meshctl flows correct` and redrive it"
+        raise Reject(f"the saga has ended, and its personal fields have expired: {remedy}")
     if version > declared.version:
         # No rejection: a newer replica can take the retry.
         raise RuntimeError(f"the state has version {version}, and this build knows only version {declared.version}")

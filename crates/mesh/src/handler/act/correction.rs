@@ -33,7 +33,8 @@ impl Correction {
     pub(crate) async fn new(saga: &SagaOutline, before: Row, edits: &[Edit]) -> Result<Self, Failure> {
         let json = before.state.as_deref().context("the saga has no state for this key").or_reject()?;
         let edited = edit::apply(json, edits).or_reject()?;
-        let after = saga.state_type.check(&edited, before.version).await?;
+        // A correction is how an operator restores a state whose personal fields have expired.
+        let after = saga.state_type.check(&edited, before.version.abs()).await?;
         Ok(Self { saga: saga.clone(), before, after })
     }
 
@@ -70,6 +71,7 @@ impl Correction {
             subscriber: protocol::act::EMITTER,
             keyed_by_field: self.saga.keyed_by_field(),
             rows: vec![(&row, self.after.has_ended)],
+            flows: vec![None],
             found: &[],
         };
         table::save(db, &changes).await?;

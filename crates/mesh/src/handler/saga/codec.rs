@@ -16,6 +16,10 @@ const STATE_BYTES_MAX: usize = 128 * 1024;
 pub(crate) enum StateError {
     #[error("the state has version {stored}, and this build knows only version {known}")]
     Newer { stored: i32, known: u16 },
+    #[error(
+        "the saga has ended, and its personal fields have expired: discard this event, or set them with `meshctl flows correct` and redrive it"
+    )]
+    Expired,
     #[error("the state has version {0}: add `upcast(from = {0}, with = ...)` to the saga")]
     NoUpcast(i32),
     #[error("the upcast from version {0} failed: {1}")]
@@ -37,6 +41,9 @@ pub(crate) fn decode<S: Serialize + DeserializeOwned>(
     known: u16,
     upcasts: &[(u16, Lift)],
 ) -> Result<S, StateError> {
+    if stored < 0 {
+        return Err(StateError::Expired);
+    }
     if stored > known.into() {
         return Err(StateError::Newer { stored, known });
     }
@@ -55,6 +62,20 @@ pub(crate) fn decode<S: Serialize + DeserializeOwned>(
         value = upcast(value).map_err(|why| StateError::Upcast(version, why))?;
     }
     parse(&capture::state::to_json(&value).to_string()).map_err(StateError::Unreadable)
+}
+
+/// Like [`decode`], for reading a state whose personal fields have expired. They have the values of the default state.
+pub(crate) fn decode_expired<S: Default + Serialize + DeserializeOwned>(
+    json: &str,
+    stored: i32,
+    known: u16,
+    upcasts: &[(u16, Lift)],
+) -> Result<S, StateError> {
+    let kept: Json = decode(json, stored, known, upcasts)?;
+    let default = Json::of(&S::default()).map_err(|error| StateError::Unreadable(error.to_string()))?;
+    let expired = default.fields().iter().filter(|(name, _)| kept.get(name).is_none());
+    let state = Json::Object(kept.fields().iter().chain(expired).cloned().collect());
+    parse(&state.to_string()).map_err(StateError::Unreadable)
 }
 
 /// Encodes a state, and returns it too as the next step will read it. So a value that JSON cannot hold, such as NaN, fails the

@@ -28,7 +28,8 @@ pub trait Saga: Default + Serialize + DeserializeOwned + Send + Sync + 'static {
     /// For each older version, the function that converts it to the next.
     const UPCASTS: &'static [(u16, Lift)] = &[];
 
-    /// The JSON names of the fields that hold personal data, beyond those that events mark.
+    /// The JSON names of the fields that hold personal data, beyond those that events mark. In an ended saga, both kinds
+    /// expire with the events.
     const PERSONAL: &'static [&'static str] = &[];
 
     /// Whether the saga has ended. Its steps still run for late events, since the state is kept.
@@ -42,8 +43,9 @@ pub trait Saga: Default + Serialize + DeserializeOwned + Send + Sync + 'static {
     /// When the database fails, or the stored state cannot be decoded.
     fn load<'e>(db: impl PgExecutor<'e>, key: &str) -> impl Future<Output = sqlx::Result<Option<Self>>> + Send {
         async move {
-            let Some((json, version)) = table::read_state(db, Self::NAME, key).await? else { return Ok(None) };
-            let state = codec::decode(&json, version, Self::VERSION, Self::UPCASTS);
+            let Some(stored) = table::read_state(db, Self::NAME, key).await? else { return Ok(None) };
+            let decode = if stored.expired { codec::decode_expired } else { codec::decode };
+            let state = decode(stored.state.get(), stored.version, Self::VERSION, Self::UPCASTS);
             state.map(Some).map_err(sqlx::Error::decode)
         }
     }

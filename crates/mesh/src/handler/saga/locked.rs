@@ -32,6 +32,8 @@ pub(crate) struct Entry {
     pub(crate) row: Row,
     /// The first step sets it from the state that it finds.
     pub(crate) has_ended: bool,
+    /// The flow of the last step that has run here.
+    flow: Option<Uuid>,
 }
 
 /// The state that a step has left.
@@ -55,7 +57,8 @@ impl LockedRows {
         let rows = table::lock(db, saga, keys).await?;
         let differing = keys.iter().zip(&rows).filter(|(key, row)| **key != row.key);
         let respelled = differing.map(|(key, row)| (key.clone(), row.key.clone())).collect();
-        let entries = rows.into_iter().map(|row| (row.key.clone(), Entry { row, has_ended: false })).collect();
+        let entries =
+            rows.into_iter().map(|row| (row.key.clone(), Entry { row, has_ended: false, flow: None })).collect();
         Ok(Self { entries, respelled, found: Vec::new(), ended: Vec::new(), spared: Vec::new() })
     }
 
@@ -70,7 +73,8 @@ impl LockedRows {
 
     /// Accepts the state that the step for `event` left. Returns whether it differs from the stored one.
     pub(crate) fn put(&mut self, key: &str, event: &Metadata, state: NewState) -> Result<bool, Failure> {
-        let Entry { row, has_ended } = self.entry(key)?;
+        let Entry { row, has_ended, flow } = self.entry(key)?;
+        *flow = Some(event.correlation_id);
         let is_changed = state.json != row.state;
         let new = Row { key: row.key.clone(), state: state.json, version: state.version.into(), steps: row.steps + 1 };
         let found = std::mem::replace(row, new);
@@ -95,14 +99,14 @@ impl LockedRows {
         if !self.ended.is_empty() {
             table::cancel_scheduled(db, &outline.subscribers(), &self.ended, &self.spared).await?;
         }
-        let entries = self.entries.values().map(|entry| (&entry.row, entry.has_ended));
-        let (rows, blank): (Vec<_>, Vec<_>) = entries.partition(|(row, _)| row.state.is_some());
+        let (filled, blank): (Vec<_>, Vec<_>) = self.entries.values().partition(|entry| entry.row.state.is_some());
         if !blank.is_empty() {
-            let keys: Vec<&str> = blank.iter().map(|(row, _)| row.key.as_str()).collect();
+            let keys: Vec<&str> = blank.iter().map(|entry| entry.row.key.as_str()).collect();
             table::remove(db, saga, &keys).await?;
         }
         let keyed_by_field = outline.keyed_by_field();
-        table::save(db, &Changes { saga, subscriber, keyed_by_field, rows, found: &self.found }).await
+        let (rows, flows) = filled.iter().map(|entry| ((&entry.row, entry.has_ended), entry.flow)).unzip();
+        table::save(db, &Changes { saga, subscriber, keyed_by_field, rows, flows, found: &self.found }).await
     }
 }
 
@@ -122,7 +126,7 @@ impl<S: Saga> Locked<S> {
         if let Some(state) = self.decoded.remove(self.rows.stored_key(key)) {
             return Ok(state);
         }
-        let Entry { row, has_ended } = self.rows.entry(key)?;
+        let Entry { row, has_ended, .. } = self.rows.entry(key)?;
         let decoded = row.state.as_ref().map(|json| codec::decode(json, row.version, S::VERSION, S::UPCASTS));
         let state: S = decoded.transpose().map_err(|error| failure(S::NAME, key, error))?.unwrap_or_default();
         *has_ended = state.has_ended();

@@ -11,6 +11,7 @@ pub(crate) struct Row {
     pub(crate) key: String,
     /// JSON; `None` for the default state.
     pub(crate) state: Option<String>,
+    /// Negative once its personal fields have expired.
     pub(crate) version: i32,
     /// How many steps have run on it.
     pub(crate) steps: i64,
@@ -24,6 +25,8 @@ pub(crate) struct Changes<'a> {
     pub(crate) keyed_by_field: Vec<&'static str>,
     /// The new rows, and whether each has ended.
     pub(crate) rows: Vec<(&'a Row, bool)>,
+    /// The flow of the last step of each row, by which `meshctl erase` finds it. `None` keeps the stored one.
+    pub(crate) flows: Vec<Option<Uuid>>,
     /// Each event's occurrence id with the row that its step found, in the order of the steps.
     pub(crate) found: &'a [(Uuid, Row)],
 }
@@ -33,16 +36,19 @@ pub(crate) async fn read(db: impl PgExecutor<'_>, saga: &str, key: &str) -> sqlx
     Ok(read_with_end(db, saga, key).await?.map(|(row, _)| row))
 }
 
-/// The JSON and the version of a stored state. The statement is plain, so a handler that sends it keeps its batches.
-pub(super) async fn read_state(db: impl PgExecutor<'_>, saga: &str, key: &str) -> sqlx::Result<Option<(String, i32)>> {
-    #[derive(Deserialize)]
-    struct Stored {
-        state: Box<RawValue>,
-        version: i32,
-    }
+/// A state as `mesh.read_saga` returns it.
+#[derive(Deserialize)]
+pub(super) struct Stored {
+    pub(super) state: Box<RawValue>,
+    pub(super) version: i32,
+    /// Whether its personal fields are gone.
+    pub(super) expired: bool,
+}
+
+/// The statement is plain, so a handler that sends it keeps its batches.
+pub(super) async fn read_state(db: impl PgExecutor<'_>, saga: &str, key: &str) -> sqlx::Result<Option<Stored>> {
     let json = sqlx::query_scalar!(r#"select mesh.read_saga($1, $2) as "stored!""#, saga, key).fetch_one(db).await?;
-    let stored: Option<Stored> = serde_json::from_str(&json).map_err(sqlx::Error::decode)?;
-    Ok(stored.map(|stored| (stored.state.get().to_owned(), stored.version)))
+    serde_json::from_str(&json).map_err(sqlx::Error::decode)
 }
 
 /// Like [`read`], and tells whether the saga had ended at its last step.
@@ -105,18 +111,18 @@ pub(crate) async fn save(db: &mut PgConnection, changes: &Changes<'_>) -> sqlx::
                  as f (event_id, key, state, version, steps)
             on conflict do nothing
         )
-        insert into mesh.saga_state (saga, key, state, version, steps, quiet_from, keyed_by_field)
-        select $1, key, state::json, version, steps,
+        insert into mesh.saga_state as stored (saga, key, state, version, steps, flow_id, quiet_from, keyed_by_field)
+        select $1, key, state::json, version, steps, flow_id,
                case when has_ended then greatest(now(), (
                    select max(due_at)
                    from (select due_at from mesh.scheduled where partition_key = any (mesh.spellings(n.key)) offset 0) s
                )) end,
                case when has_ended then $13::text[] end
-        from unnest((select $8::text[]), (select $9::text[]), (select $10::int[]), (select $11::bigint[]), (select $12::bool[]))
-                 as n (key, state, version, steps, has_ended)
+        from unnest((select $8::text[]), (select $9::text[]), (select $10::int[]), (select $11::bigint[]), (select $12::bool[]),
+                    (select $14::uuid[])) as n (key, state, version, steps, has_ended, flow_id)
         on conflict (saga, key) do update
         set state = excluded.state, version = excluded.version, steps = excluded.steps, quiet_from = excluded.quiet_from,
-            keyed_by_field = excluded.keyed_by_field
+            keyed_by_field = excluded.keyed_by_field, flow_id = coalesce(excluded.flow_id, stored.flow_id)
         "#,
         changes.saga,
         changes.subscriber,
@@ -130,7 +136,8 @@ pub(crate) async fn save(db: &mut PgConnection, changes: &Changes<'_>) -> sqlx::
         &rows.versions,
         &rows.steps,
         &ended,
-        &changes.keyed_by_field as &[&str]
+        &changes.keyed_by_field as &[&str],
+        &changes.flows as &[Option<Uuid>]
     );
     save.execute(db).await.map(drop)
 }

@@ -3,12 +3,14 @@
 //! The janitor drops whole partitions where it can, and otherwise deletes rows in bounded batches. It never removes anything
 //! that waits for an operator. It waits for a lock only briefly, and leaves locked data for the next round.
 //!
-//! The state of an ended saga never expires. Its key can come up in a new event at any time, which would start the saga again.
+//! The state of an ended saga loses only its personal fields. Its key can come up in a new event at any time, which would start
+//! the saga again if the state were gone.
 //!
 //! The inbox has daily partitions only in a database that is older than migration 0038, which explains why they are merged.
 
 mod horizon;
 mod removal;
+mod saga_states;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,11 +25,13 @@ use crate::base::clock::jittered;
 use crate::base::config::Retention;
 use crate::base::context::ServiceContext;
 use crate::base::{failpoints, metrics};
+use crate::handler::saga::outline::SagaOutline;
 use crate::nats::{Broker, STREAM};
 use crate::postgres::errors::{is_locked, is_outage};
 use crate::postgres::task_lease::{self, Task, TaskLease};
 use horizon::{InboxTooShort, inbox_retention};
 use removal::{RecordKind, Removed};
+use saga_states::PersonalFields;
 
 /// A tenant's rate limit has no state that matters once its next start is this long past.
 const TENANT_RATES_KEPT_FOR: Duration = Duration::from_secs(60);
@@ -58,6 +62,7 @@ pub(crate) struct Janitor {
     broker: Arc<Broker>,
     soft: CancellationToken,
     retention: Retention,
+    personal: PersonalFields,
 }
 
 /// Why a round ended early.
@@ -78,8 +83,9 @@ impl Janitor {
         broker: Arc<Broker>,
         soft: CancellationToken,
         retention: Retention,
+        sagas: &[SagaOutline],
     ) -> Self {
-        Self { pool, context, broker, soft, retention }
+        Self { pool, context, broker, soft, retention, personal: PersonalFields::of(sagas) }
     }
 
     /// Works in rounds until the soft token.
@@ -128,6 +134,7 @@ impl Janitor {
         let Retention { outbox_sent, idempotency, discarded, .. } = self.retention;
         let stream = self.stream_config().await;
         let inbox = stream.as_ref().and_then(|stream| self.inbox_retention(stream));
+        let events = stream.as_ref().and_then(|stream| protocol::nats::duration(stream, "max_age"));
         // The events that the stream keeps for a consumer may have to be published again too.
         let outbox_sent = stream.as_ref().map(|stream| outbox_sent + protocol::nats::retention::extension(stream));
         let tables = [
@@ -141,6 +148,7 @@ impl Janitor {
             (RecordKind::Inbox, inbox),
             (RecordKind::Attempts, inbox),
             (RecordKind::Calls, inbox),
+            (RecordKind::SagaStates, events),
             (RecordKind::SagaSteps, inbox),
         ];
         let mut removed = Removed::All;
@@ -190,7 +198,7 @@ impl Janitor {
     async fn rows(&self, lease: TaskLease, kind: RecordKind, retention: Duration) -> Result<Removed, RoundError> {
         for _ in 0..STATEMENTS {
             self.renew_lease(lease).await?;
-            let deleted = match removal::delete(&self.pool, kind, retention, ROWS).await {
+            let deleted = match removal::delete(&self.pool, &self.personal, kind, retention, ROWS).await {
                 Err(error) if is_locked(&error) => {
                     metrics::janitor_failed("held");
                     return Ok(Removed::Some);

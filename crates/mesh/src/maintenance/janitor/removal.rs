@@ -11,6 +11,8 @@ use sqlx::postgres::PgArguments;
 use sqlx::query::Query;
 use sqlx::{PgPool, Postgres};
 
+use super::saga_states::PersonalFields;
+
 type Delete = Query<'static, Postgres, PgArguments>;
 
 /// A kind of record that has a retention period.
@@ -23,6 +25,7 @@ pub(super) enum RecordKind {
     FoundRows,
     Attempts,
     Calls,
+    SagaStates,
     SagaSteps,
     Discarded,
     Operations,
@@ -40,6 +43,7 @@ impl RecordKind {
             Self::FoundRows => "found_rows",
             Self::Attempts => "delivery_attempt",
             Self::Calls => "call",
+            Self::SagaStates => "saga_state",
             Self::SagaSteps => "saga_step",
             Self::Discarded => "dead_letter",
             Self::Operations => "operation",
@@ -78,8 +82,14 @@ pub(super) async fn drop_partition(
     .await
 }
 
-/// Deletes at most `most` rows that are older than `retention`; returns how many.
-pub(super) async fn delete(pool: &PgPool, kind: RecordKind, retention: Duration, most: i64) -> sqlx::Result<u64> {
+/// Deletes at most `most` rows that are older than `retention`; returns how many. A saga's state loses only `personal`.
+pub(super) async fn delete(
+    pool: &PgPool,
+    personal: &PersonalFields,
+    kind: RecordKind,
+    retention: Duration,
+    most: i64,
+) -> sqlx::Result<u64> {
     let seconds = retention.as_secs_f64();
     let delete = match kind {
         RecordKind::OutboxSent | RecordKind::Inbox => return from_default(pool, kind, seconds, most).await,
@@ -88,6 +98,7 @@ pub(super) async fn delete(pool: &PgPool, kind: RecordKind, retention: Duration,
         RecordKind::FoundRows => found_rows(seconds, most),
         RecordKind::Attempts => attempts(seconds, most),
         RecordKind::Calls => calls(seconds, most),
+        RecordKind::SagaStates => return personal.expire(pool, seconds, most).await,
         RecordKind::SagaSteps => saga_steps(seconds, most),
         RecordKind::Discarded => discarded(seconds, most),
         RecordKind::Operations => operations(seconds, most),

@@ -111,7 +111,6 @@ fn sagas(program: &Arc<dyn Program>, subscribers: &[RemoteSubscriber]) -> Vec<Ar
             Some(saga) => saga.outline.steps.push(step),
             None => {
                 let state_type = StateType::Remote(Endpoint::new(program, "states", name, CHECK_WITHIN));
-                // Tools find the personal fields in the catalogue.
                 let outline = SagaOutline { name, personal: &[], state_type, steps: vec![step] };
                 sagas.push(RemoteSaga::new(outline, version));
             }

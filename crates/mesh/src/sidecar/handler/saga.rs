@@ -202,7 +202,7 @@ pub(crate) fn step_outline(subscriber: &RemoteSubscriber, field: Option<&'static
         is_read.then(|| key_of(&metadata, &raw.data(), field).ok()).flatten()
     };
     // A service's definition lives as long as the process.
-    StepOutline { subscriber: subscriber.name, key_field: field, key: Box::leak(Box::new(key)) }
+    StepOutline { subscriber: subscriber.name, key_field: field, personal: &[], key: Box::leak(Box::new(key)) }
 }
 
 /// The key of the state that an event concerns.

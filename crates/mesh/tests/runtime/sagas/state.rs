@@ -39,6 +39,30 @@ impl Lines {
     }
 }
 
+#[derive(serde::Serialize, serde::Deserialize, schemars::JsonSchema, sagamesh_contracts::Event)]
+#[event(domain = "probe", key = claim)]
+struct ParcelLost {
+    claim: String,
+    #[event(personal)]
+    name: String,
+    street: String,
+}
+
+#[derive(Debug, Default, PartialEq, serde::Serialize, serde::Deserialize)]
+struct Claim {
+    name: String,
+    street: String,
+    is_paid: bool,
+}
+
+#[saga("claim", personal = ["street"], ends_when = self.is_paid)]
+impl Claim {
+    #[step]
+    fn lost(&mut self, _: &mut Effects, event: &ParcelLost) {
+        *self = Self { name: event.name.clone(), street: event.street.clone(), is_paid: event.claim != "open" };
+    }
+}
+
 async fn verdict(bed: &TestBed, event: Added) -> Verdict {
     bed.deliver(&event).await.unwrap().remove(0).1
 }
@@ -145,4 +169,43 @@ async fn an_ended_saga_does_not_start_again_after_the_janitor_has_run() {
 
     let refused = Running::start(service().saga::<Tally>().saga::<Lines>(), world.config()).await.unwrap_err();
     assert_eq!(refused.to_string(), "two sagas are named tally: rename one");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_personal_fields_of_an_ended_saga_expire_and_a_late_event_is_then_a_dead_letter() {
+    const STATES: &str = "select concat_ws(' ', key, state) from mesh.saga_state order by key";
+    let mut expiring = stream();
+    expiring["max_age"] = json!(86_400_000_000_000_u64);
+    let world = World::declared(&expiring, &durable()).await;
+    let pool = world.pool();
+    let bed = TestBed::new(service().saga::<Claim>(), pool.clone());
+    let report = async |claim: &str, name: &str| {
+        let lost = ParcelLost { claim: claim.to_owned(), name: name.to_owned(), street: name.to_lowercase() };
+        bed.deliver(&lost).await.unwrap().remove(0).1
+    };
+    for (claim, name) in [("cleared", ""), ("old", "Ann"), ("open", "Bo"), ("recent", "Cy")] {
+        report(claim, name).await;
+    }
+    execute(pool, "update mesh.saga_state set quiet_from = quiet_from - interval '25 hours' where key <> 'recent'")
+        .await;
+
+    let janitor = world.run(service().saga::<Claim>()).await;
+    world.until_count("select count(*) from mesh.saga_state where quiet_from = 'infinity'", 2).await;
+    janitor.stop().await.unwrap();
+    let states: Vec<String> = sqlx::query_scalar(STATES).fetch_all(pool).await.unwrap();
+    let expected = [
+        r#"cleared {"name":"","street":"","is_paid":true}"#,
+        r#"old {"is_paid":true}"#,
+        r#"open {"name":"Bo","street":"bo","is_paid":false}"#,
+        r#"recent {"name":"Cy","street":"cy","is_paid":true}"#,
+    ];
+    assert_eq!(states, expected);
+    assert_eq!(Claim::load(pool, "old").await.unwrap(), Some(Claim { is_paid: true, ..Claim::default() }));
+    assert_eq!(report("cleared", "Di").await, Verdict::Handled);
+    assert_eq!(report("old", "Ann").await, Verdict::Dead(DeadReason::Rejected));
+    assert_eq!(
+        count(pool, "select count(*) from mesh.dead_letter where detail ~ 'personal fields have expired'").await,
+        1
+    );
+    assert_eq!(count(pool, "select count(flow_id) from mesh.saga_state").await, 4, "`erase` finds a state by its flow");
 }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use capture::erasure::Similar;
+use capture::erasure::{ENCRYPTED_REPLIES, Similar};
 use cli_base::output::Escaped;
 use client::services::Missing;
 use flows::timeline::section;
@@ -26,7 +26,7 @@ pub(super) struct Report {
     erasure_id: Option<Uuid>,
     flows: BTreeSet<Uuid>,
     found: Counts,
-    /// The JSON fields that hold the value.
+    /// The fields that hold the value.
     fields: BTreeSet<String>,
     /// The similar texts that are erased too, by id.
     also: BTreeMap<String, String>,
@@ -34,6 +34,8 @@ pub(super) struct Report {
     left: BTreeMap<String, Similar>,
     /// Whether more stay than are listed.
     more_left: bool,
+    /// The ids in `left` of the saga states that may belong to the erased flows.
+    undecided: BTreeSet<String>,
     beyond_reach: BTreeSet<String>,
     /// The most that each server writes to delete the messages.
     bytes_rewritten: u64,
@@ -51,6 +53,8 @@ impl Report {
             found.extend(answer.counts.iter().map(|(store, count)| (format!("{service}/{store}"), *count)));
         }
         let mut seen = survey.sightings.clone();
+        seen.similar.retain(|id, _| !seen.chosen.contains_key(id));
+        seen.undecided.retain(|id| !seen.chosen.contains_key(id));
         if survey.events.are_replicated() {
             seen.beyond_reach.insert(RAFT_LOG.to_owned());
         }
@@ -58,10 +62,11 @@ impl Report {
             erasure_id: None,
             flows: survey.total().flows,
             found,
-            fields: seen.fields,
+            fields: survey.sightings.all_fields(),
             also: seen.chosen,
             left: seen.similar,
             more_left: seen.has_more,
+            undecided: seen.undecided,
             beyond_reach: seen.beyond_reach,
             bytes_rewritten: survey.events.bytes_rewritten(),
             open: survey.open.clone(),
@@ -73,8 +78,10 @@ impl Report {
 
     /// Turns a preview into the result, given the search `after` the erasure.
     pub(super) fn erased(self, id: Uuid, after: Self) -> Self {
-        let Self { found: remaining, missing, left, more_left, .. } = after;
-        Self { erasure_id: Some(id), remaining, missing, left, more_left, ..self }
+        let Self { found: mut remaining, missing, left, more_left, undecided, .. } = after;
+        // A value selects every encrypted reply, and a service with traffic has new ones at once.
+        remaining.retain(|store, _| !store.ends_with(ENCRYPTED_REPLIES));
+        Self { erasure_id: Some(id), remaining, missing, left, more_left, undecided, ..self }
     }
 
     pub(super) fn records(&self) -> u64 {
@@ -82,7 +89,7 @@ impl Report {
     }
 
     pub(super) fn is_complete(&self) -> bool {
-        self.remaining.is_empty() && self.missing.is_nothing()
+        self.remaining.is_empty() && self.undecided.is_empty() && self.missing.is_nothing()
     }
 }
 
@@ -99,6 +106,7 @@ impl fmt::Display for Report {
         let more = self.more_left.then(|| "and more: deal with these, and repeat the command".to_owned());
         let left = Vec::from_iter(self.left.iter().map(|(id, similar)| similar_line(id, similar)).chain(more));
         section(f, "similar, and left unless --also has its id", left.into_iter())?;
+        section(f, "of those, saga states that may belong to these flows", self.undecided.iter().cloned())?;
         section(f, "copies may stay in", self.beyond_reach.iter().cloned())?;
         section(f, "open", self.open.iter().map(|line| Escaped(line).to_string()))?;
         let skipped = self.skipped.iter().map(|service| (service.as_str(), "skipped"));
@@ -106,6 +114,10 @@ impl fmt::Display for Report {
         section(f, "not searched", absent.map(|(service, why)| format!("{}: {}", Escaped(service), Escaped(why))))?;
         section(f, "written meanwhile", self.remaining.iter().map(line))?;
         match self.erasure_id {
+            Some(id) if !self.undecided.is_empty() => write!(
+                f,
+                "\nerasure {id} has left saga states with a flow's key: erase each that is the flow's with --flow FLOW_ID --also ID"
+            ),
             Some(id) if !self.is_complete() => write!(f, "\nerasure {id} is unfinished: repeat the command"),
             Some(id) if self.left.is_empty() => write!(f, "\nerasure {id} is done: another search found nothing"),
             Some(id) => write!(f, "\nerasure {id} is done, but similar texts are left: check whose they are"),

@@ -76,7 +76,7 @@ impl<'a> Stores<'a> {
                     "one erasure takes at most {IDS_MAX} flows: check the value, or erase some flows with --flow first"
                 )));
             }
-            // The texts of a flow are not read again once it is in the plan.
+            // The texts of a flow are not read again once it is in the plan. The fields of its other records do not matter then.
             survey.sightings.fields.append(&mut earlier.fields);
             survey.sightings.chosen.append(&mut earlier.chosen);
             searches += 1;

@@ -18,7 +18,7 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use crate::store::erasure::Eraser;
-use tables::{TABLES, Table};
+use tables::{Kind, TABLES, Table};
 
 /// The blocks that one statement reads, of each partition.
 const BLOCKS: i64 = 32;
@@ -106,22 +106,29 @@ impl SqlEraser {
 
     /// Searches the blocks from `block` on, and erases the selected rows if the request has an order.
     async fn visit(&self, table: &Table, block: i64, search: &mut Search<'_>) -> sqlx::Result<()> {
-        let Table { name, texts, bytes, flow, about, is_open, filter, blank, leads_to } = table;
+        let Table { name, texts, bytes, kind, flow, about, state, is_open, filter, blank, leads_to } = table;
         let store = leads_to.map_or(*name, |(other, _)| other);
         let [from, until] = [block, block + BLOCKS].map(|block| format!("({block},0)"));
         let select = format!(
-            "select {ROW_VERSION}, ({flow})::text, ({about})::text, {is_open},
+            "select {ROW_VERSION}, ({flow})::text, ({about})::text, concat({state}), {is_open},
                     convert_to(concat_ws(chr(1), {texts}, ''), 'UTF8') || coalesce({bytes}, ''::bytea)
              from mesh.{name} t where {IN_BLOCKS} and {filter}"
         );
         let select =
-            sqlx::query_as::<_, (String, Option<String>, Option<String>, bool, Vec<u8>)>(AssertSqlSafe(select));
+            sqlx::query_as::<_, (String, Option<String>, Option<String>, String, bool, Vec<u8>)>(AssertSqlSafe(select));
         let mut rows = select.bind(&from).bind(&until).fetch(&self.0);
         let mut selected = Vec::new();
-        while let Some((version, flow, about, is_open, text)) = rows.try_next().await? {
+        while let Some((version, flow, about, state, is_open, text)) = rows.try_next().await? {
             let flow = flow.as_deref().map(ids::flow);
             let about = Vec::from_iter(about.as_deref().map(ids::flow));
-            if search.selects(store, &Record { flow, about, is_open, text: &text }) {
+            let record = Record { flow, about, is_open, text: &text };
+            let is_selected = match kind {
+                Kind::Readable => search.selects(store, &record),
+                Kind::EncryptedReply => search.selects_encrypted(&record),
+                Kind::SagaState => search.selects_state(store, &state, flow, Record { flow: None, ..record }),
+                Kind::LastStep => search.selects_last_step(store, &state, &record),
+            };
+            if is_selected {
                 selected.push(version);
             }
         }

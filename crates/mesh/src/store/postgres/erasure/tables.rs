@@ -9,10 +9,13 @@ pub(super) struct Table {
     pub(super) texts: &'static str,
     /// The bytes that are searched.
     pub(super) bytes: &'static str,
-    /// The flow, if the row is a copy of an event.
+    pub(super) kind: Kind,
+    /// The flow, if the row is a copy of an event. For a saga state, the flow of its last step.
     pub(super) flow: &'static str,
     /// The id of the event, or the key of the flow, that the row is about.
     pub(super) about: &'static str,
+    /// The saga and the key of a saga state.
+    pub(super) state: &'static str,
     pub(super) is_open: &'static str,
     /// The rows that are searched.
     pub(super) filter: &'static str,
@@ -22,6 +25,18 @@ pub(super) struct Table {
     pub(super) leads_to: Option<(&'static str, &'static str)>,
 }
 
+/// The rule by which a search selects a row.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Kind {
+    Readable,
+    EncryptedReply,
+    SagaState,
+    LastStep,
+}
+
+/// The id of a request's first event, or the flow of a request that has published nothing.
+const REQUEST: &str = "coalesce((select r.flow_id from mesh.request r where r.event_id = t.root_id), root_id)";
+
 const IS_UNSETTLED: &str =
     "(select true from mesh.inbox i where (i.event_id, i.subscriber) = (t.event_id, t.subscriber)) is null";
 
@@ -29,8 +44,10 @@ const PLAIN: Table = Table {
     name: "",
     texts: "null",
     bytes: "''",
+    kind: Kind::Readable,
     flow: "null",
     about: "null",
+    state: "null",
     is_open: "false",
     filter: "true",
     blank: None,
@@ -69,39 +86,53 @@ pub(super) const TABLES: &[Table] = &[
     // The dead letter of a held event says whether it is open.
     Table { name: "held_event", texts: "partition_key", bytes: "payload", about: "event_id", ..PLAIN },
     Table { name: "call", texts: "result, rejection, last_error", about: "event_id", is_open: IS_UNSETTLED, ..PLAIN },
-    // Another key than a UUID may stand for several things. So only the state's last step shows whose it is, by the id that
-    // `erasure::step_id` spells.
+    // A state that 0.6.0 or an earlier release has written names no flow. The record of its last step does while it is kept, by the
+    // id that `erasure::step_id` spells.
     Table {
         name: "saga_step",
+        kind: Kind::LastStep,
         about: "'step ' || event_id || ' ' || key",
+        state: "saga || ' ' || key",
         is_open: "exists (select from mesh.saga_state e where (e.saga, e.key) = (t.saga, t.key) and e.quiet_from is null)",
-        filter: "not mesh.is_hyphenated_uuid(key)
-                 and exists (select from mesh.saga_state e where (e.saga, e.key) = (t.saga, t.key) and e.steps <= t.steps + 1)",
+        filter: "not mesh.is_hyphenated_uuid(key) and exists (
+                     select from mesh.saga_state e
+                     where (e.saga, e.key) = (t.saga, t.key) and e.flow_id is null and e.steps <= t.steps + 1)",
         leads_to: Some(("saga_state", "(e.saga, e.key) = (t.saga, t.key)")),
         ..PLAIN
     },
     Table {
         name: "saga_state",
         texts: "key, state",
-        about: "coalesce(mesh.parse_uuid(key)::text, 'state ' || key)",
+        kind: Kind::SagaState,
+        flow: "flow_id",
+        state: "saga || ' ' || key",
         is_open: "quiet_from is null",
         ..PLAIN
     },
     Table { name: "saga_step", texts: "key, state", about: "event_id", ..PLAIN },
-    Table { name: "request", texts: "request", about: "coalesce(flow_id, event_id)", ..PLAIN },
-    Table { name: "flow", texts: "context", about: "flow_id", ..PLAIN },
-    Table { name: "found_rows", texts: "tables", about: "event_id", ..PLAIN },
-    // A request's key stays unless it holds the value. Otherwise a client's retry would do the work again.
+    // A request's key stays unless it holds the value. Otherwise a client's retry would do the work again. Replies come before the
+    // requests through which some of them are found.
     Table { name: "idempotency", texts: "key", ..PLAIN },
     Table {
         name: "idempotency",
         texts: "headers",
         bytes: "body",
-        about: "root_id",
-        filter: "(status, headers, body) <> (410, '[]', '')",
-        blank: Some("status = 410, headers = '[]', body = ''"),
+        about: REQUEST,
+        filter: "(headers, body) <> ('[]', '')",
+        blank: Some("status = 409, headers = '[]', body = ''"),
         ..PLAIN
     },
+    Table {
+        name: "idempotency",
+        kind: Kind::EncryptedReply,
+        about: REQUEST,
+        filter: "encrypted_reply is not null",
+        blank: Some("encrypted_reply = null"),
+        ..PLAIN
+    },
+    Table { name: "request", texts: "request", about: "coalesce(flow_id, event_id)", ..PLAIN },
+    Table { name: "flow", texts: "context", about: "flow_id", ..PLAIN },
+    Table { name: "found_rows", texts: "tables", about: "event_id", ..PLAIN },
     // As `erasure::key_id` spells it. A flow's id does not select a key, since other flows may go on with its sequence.
     Table { name: "key_version", texts: "partition_key", about: "'key ' || partition_key", ..PLAIN },
     Table {

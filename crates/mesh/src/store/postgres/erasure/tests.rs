@@ -1,4 +1,4 @@
-use capture::erasure::{Query, Request};
+use capture::erasure::{Query, Request, step_id};
 
 use super::*;
 use crate::postgres::schema;
@@ -9,6 +9,54 @@ async fn execute(pool: &PgPool, sql: &'static str) {
 
 async fn names(pool: &PgPool, sql: &'static str) -> Vec<String> {
     sqlx::query_scalar(sql).fetch_all(pool).await.unwrap()
+}
+
+async fn erase(pool: &PgPool, query: Query) {
+    let order = Order { id: Uuid::nil(), who: String::new(), reason: String::new(), force: true, head: 0..0 };
+    let mut request = Request { query, order: Some(order), cursor: None };
+    loop {
+        let next = SqlEraser(pool.clone()).page(&mut Search::new(&request).unwrap()).await.unwrap();
+        request.cursor = next;
+        if request.cursor.is_none() {
+            return;
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_flow_takes_the_replies_of_its_requests_and_a_value_every_encrypted_one_but_their_keys_stay() {
+    const REPLIES: &str = "
+        select concat_ws(' ', key, status, nullif(encode(body, 'escape'), ''), encode(encrypted_reply, 'escape'))
+        from mesh.idempotency order by key";
+    let database = schema::migrated().await;
+    let pool = database.pool();
+    let stored = r#"
+        insert into mesh.idempotency (operation, key, fingerprint, root_id, status, headers, body, encrypted_reply)
+        select 'order', key, '', lpad(root, 32, '0')::uuid, status, '[]', body::bytea, encrypted::bytea
+        from (values ('a', '1', 409, '', 'sealed'), ('b', '2', 409, '', 'sealed'), ('c', '3', 409, '', 'sealed'),
+                     ('d', '4', 200, '"ann@x.org"', null), ('e', '5', 200, '7', null)) as _ (key, root, status, body, encrypted);
+        insert into mesh.request (event_id, flow_id, request) values (lpad('2', 32, '0')::uuid, lpad('9', 32, '0')::uuid, '{}')"#;
+    execute(pool, stored).await;
+
+    // The request of `b` has continued the flow without publishing.
+    erase(pool, Query { flows: [Uuid::from_u128(9)].into(), events: [Uuid::from_u128(1)].into(), value: None }).await;
+    assert_eq!(names(pool, REPLIES).await, ["a 409", "b 409", "c 409 sealed", r#"d 200 "ann@x.org""#, "e 200 7"]);
+
+    erase(pool, Query { value: Some("ann@x.org".to_owned()), ..Query::default() }).await;
+    assert_eq!(names(pool, REPLIES).await, ["a 409", "b 409", "c 409", "d 409", "e 200 7"]);
+}
+
+#[tokio::test]
+async fn a_state_of_an_earlier_release_goes_with_the_record_of_its_last_step() {
+    let database = schema::migrated().await;
+    let stored = "
+        insert into mesh.saga_state (saga, key, state, steps) values ('order', 'R-1', '{}', 1), ('signup', 'R-1', '{}', 1);
+        insert into mesh.saga_step (event_id, subscriber, saga, key, version, steps)
+        values (lpad('1', 32, '0')::uuid, 'a', 'order', 'R-1', 1, 0)";
+    execute(database.pool(), stored).await;
+    let events = [step_id(Uuid::from_u128(1), "R-1")].into();
+    erase(database.pool(), Query { flows: [ids::flow("R-1")].into(), events, value: None }).await;
+    assert_eq!(names(database.pool(), "select saga from mesh.saga_state").await, ["signup"]);
 }
 
 #[tokio::test]
