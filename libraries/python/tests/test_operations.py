@@ -207,10 +207,10 @@ def test_a_body_with_a_byte_order_mark_is_read(start_bed: StartBed) -> None:
 
 def test_a_client_waits_for_the_outcome_or_gets_the_reply_in_time(start_bed: StartBed) -> None:
     bed = start_bed(service := shop())
-    late = order(application(service), "pen", prefer="wait=1", idempotency_key="k")
+    late = order(application(service), "pen", prefer="wait=1", idempotency_key=KEY)
     assert (late.status, "preference-applied" in late.headers) == (201, False)
     bed.sql("update item set count = 3")
-    again = order(application(service), "pen", prefer="wait=60", idempotency_key="k")
+    again = order(application(service), "pen", prefer="wait=60", idempotency_key=KEY)
     assert (again.status, again.json) == (200, {"count": 3, "tenant": "acme"})
     assert again.headers["preference-applied"] == "wait=60"
 
