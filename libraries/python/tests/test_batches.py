@@ -359,20 +359,15 @@ def test_the_other_drivers_of_sqlalchemy_share_only_plain_statements(start_reuse
     adapter: Any = AsyncSQLAlchemy if driver == "asyncpg" else SQLAlchemy
     shop = Shop(adapter(), start_reused_bed)
     create: Any = create_async_engine if adapter.is_async else create_engine
-    shop.service.database = database = adapter(create(engine_url(shop.bed.url).set(drivername=f"postgresql+{driver}")))
+    shop.service.database = adapter(create(engine_url(shop.bed.url).set(drivername=f"postgresql+{driver}")))
 
     async def add(tx: Any, name: str) -> None:
         async with savepoint(tx.db):
             tx.db.add(Item(name=name))
 
-    async def join(_: Any, name: str) -> None:
-        session = database.sessions()
-        session.add(Item(name=name))
-        await invoke(session.commit)
-
     shop.act = add
     assert len(shop.deliver("a", "b").json["handler_ms"]) == 2
-    for shop.act in (lambda tx, _: execute(tx.db, "set local work_mem = 777"), lambda tx, _: driver_of(tx.db), join):
+    for shop.act in (lambda tx, _: execute(tx.db, "set local work_mem = 777"), lambda tx, _: driver_of(tx.db)):
         shop.forget_why_alone()
         assert "runs_alone" in shop.deliver("c", "d").json
     assert (shop.deliver("c").status, committed(shop.bed), shop.transactions()) == (200, (3, 3, 3), 2)

@@ -26,7 +26,7 @@ from sagamesh._samples import choices, variants
 from sagamesh._savepoints import _split
 from sagamesh._secrets import Secrets
 from sagamesh._sharing import Sharing
-from sagamesh._sql import may_write, tokens
+from sagamesh._sql import tokens
 from sagamesh.testing import _server
 from shop import Ordered, Stocked, until
 
@@ -57,11 +57,6 @@ def test_the_text_of_a_duration(case: Case) -> None:
 @each_case("sql-cases.json", "tokens")
 def test_the_tokens_of_sql(case: Case) -> None:
     assert list(tokens(case["text"])) == case["tokens"]
-
-
-@each_case("sql-cases.json", "writes")
-def test_what_counts_as_a_write(case: Case) -> None:
-    assert may_write(case["text"]) == case["may_write"]
 
 
 @each_case("sql-cases.json", "savepoints")

@@ -10,12 +10,12 @@ from ._effects import Call, Effects, Envelope, GaveUp, Tx
 from ._errors import DeclarationError, Reject, RetryAfter
 from ._events import Event, Model, downcast, upcast
 from ._flows import Step
-from ._guests import outside_transaction
 from ._handlers import Options
 from ._http import Problem, Reply, Request
 from ._incoming import Caller, caller
 from ._join import Decision, Join
 from ._personal import Personal
+from ._pool_access import outside_transaction
 from ._publisher import Publisher
 from ._saga import Saga, step
 from ._service import Service

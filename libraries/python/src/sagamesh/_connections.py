@@ -124,7 +124,7 @@ def _lent(base: Any) -> Any:
         raise RuntimeError(f"{view._lease.name} must not close its connection: the library ends its transaction")
 
     members = {"wait": wait_async if issubclass(base, AsyncConnection) else wait, "close": close}
-    plain = {"__slots__": ("_lease", "_watch"), "__del__": lambda _: None, "__repr__": object.__repr__}
+    plain = {"__slots__": ("_lease", "_watch", "_transactions"), "__del__": lambda _: None, "__repr__": object.__repr__}
     return type(base.__name__, (base,), {**members, **plain, "__getattr__": missing})
 
 

@@ -62,6 +62,10 @@ class Database(ABC, Generic[Db]):
         """A block in which nothing is sent on `db` unless `screen` admits it."""
         raise MustRunAlone("the library cannot see the statements of its connection")
 
+    def _enlist(self, access: Any, *, join_pool: bool) -> AbstractContextManager[None]:
+        """A block in which the framework's own session, and with `join_pool` the pool, use a handler's transaction."""
+        return nullcontext()
+
     def _set_connection_aside(self) -> AbstractContextManager[None]:
         """The block of `outside_transaction`, for an ORM that keeps the handler's connection and asks no pool."""
         return nullcontext()

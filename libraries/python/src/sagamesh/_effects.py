@@ -1,8 +1,10 @@
 """The first argument of a handler, which collects its effects in memory."""
 
-from collections.abc import Iterable, Mapping
+import operator
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from datetime import datetime, timedelta
+from functools import partial
 from types import MappingProxyType
 from typing import Any, Generic, Never
 from uuid import UUID, uuid5
@@ -78,6 +80,8 @@ class Effects(Generic[Publishes]):
         self._inherited.update(context or {})
         self._added: dict[str, str] = {}
         self._effects: list[Effect] = []
+        self._in_turn: Callable[[Callable[[], None]], None] = operator.call
+        """Adds an effect at once, unless the handler has `join_pool`."""
         self._compensates: str | None = None
         self._has_ended = False
 
@@ -163,7 +167,7 @@ class Effects(Generic[Publishes]):
 
     def _add(self, effect: Effect) -> None:
         self._check_running()
-        self._effects.append(effect)
+        self._in_turn(partial(self._effects.append, effect))
 
     def _check_running(self) -> None:
         if self._has_ended:
@@ -192,9 +196,9 @@ class Tx(Effects[Publishes], Generic[Db, Publishes]):
 
     These writes are outside the guarantee:
 
-    - Writes on another connection, or on the driver's own connection beneath an ORM.
+    - Writes on a connection that is not from the adapter's pool, or on the driver's own connection beneath an ORM.
     - Writes after a `ROLLBACK` in SQL that the handler then commits itself.
-    - Writes of Django's models in another thread, or after the handler has ended.
+    - Writes of Django's models in a thread that lacks the handler's context variables, or after the handler has ended.
     """
 
     def __init__(

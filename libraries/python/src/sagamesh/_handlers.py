@@ -62,6 +62,7 @@ class Options(TypedDict, total=False):
 @dataclass(frozen=True)
 class Handler(Emitter):
     function: Callable[..., Any]
+    join_pool: bool = field(default=False, kw_only=True)
 
 
 @dataclass
@@ -81,6 +82,11 @@ class Batchable(Handler):
 
     def __post_init__(self) -> None:
         check_batch(self.batch, self.name)
+        if self.join_pool:
+            if (self.batch or 1) > 1:
+                raise DeclarationError(f"{self.name}: a handler with `join_pool` is never batched, so remove `batch`")
+            # The sidecar of a previous build may still send a batch.
+            self.alone.why = "it sets `join_pool`"
 
 
 @dataclass(frozen=True)

@@ -332,7 +332,7 @@ class Invocation:
 
     async def _outcome(self, function: Any, key: str) -> Any:
         database = self.service.database
-        handler = Handler(self.operation.name, (), function)
+        handler = Handler(self.operation.name, (), function, join_pool=self.operation.join_pool)
         try:
             async with transaction(database) as db, handling(database, db, handler, uuid4(), None, self.context) as tx:
                 outcome = await invoke(function, tx, key)

@@ -1,10 +1,12 @@
 """The declarations of a service, and their description for `meshctl sync`."""
 
 import re
+import sys
 from asyncio import AbstractEventLoop
 from collections.abc import Iterable
 from dataclasses import replace
 from datetime import timedelta
+from importlib import import_module
 from types import ModuleType
 from typing import Any, Generic
 from weakref import WeakKeyDictionary
@@ -15,7 +17,6 @@ from ._database import Database, Db
 from ._effects import Emitter
 from ._errors import DeclarationError
 from ._events import Event, check_name, consumed_versions, info, published_versions
-from ._guests import watch_sqlalchemy
 from ._handlers import BATCH_MAX, Consumer, Cron, Operation, Redo, Subscriber, check_batch
 from ._hint import Hint
 from ._personal import personal_fields
@@ -67,7 +68,7 @@ class Registry(Generic[Db]):
             raise DeclarationError(f"{name} would have no route: mount {self.name} after its operations are declared")
         is_call = isinstance(emitter, Subscriber) and emitter.is_call
         if isinstance(emitter, Consumer) and emitter.batch is None and not is_call:
-            emitter = replace(emitter, batch=self._batch)
+            emitter = replace(emitter, batch=1 if emitter.join_pool else self._batch)
         self._emitters[name] = emitter
         watch_sqlalchemy()
 
@@ -138,6 +139,17 @@ class Registry(Generic[Db]):
             if (other := by_type.setdefault(info(version).type, version)) is not version:
                 raise DeclarationError(f"{other.__name__} and {version.__name__} are both {info(version).type}")
         return list(by_type.values())
+
+
+def watch_sqlalchemy() -> bool:
+    """Follows the application's sessions with any adapter, and returns whether it has imported SQLAlchemy 2.
+
+    Call it before handlers run, because SQLAlchemy's listeners must not change while they are in use.
+    """
+    if getattr(sys.modules.get("sqlalchemy"), "__version__", "1.").startswith("1."):
+        return False
+    import_module("._application_sessions", __package__)
+    return True
 
 
 def _is_event(value: object) -> bool:

@@ -64,7 +64,12 @@ class SagaStep(Consumer):
 
 
 def step(
-    name: str | None = None, *, key: str | None = None, batch: int | None = None, **options: Unpack[Options]
+    name: str | None = None,
+    *,
+    key: str | None = None,
+    batch: int | None = None,
+    join_pool: bool = False,
+    **options: Unpack[Options],
 ) -> Callable[[Method], Method]:
     """Marks a method `(self, effects: Effects[...], event: A | B)` as a step. Keep I/O, clocks and chance out of it.
 
@@ -78,13 +83,14 @@ def step(
         key: The field of the event that selects the state.
         batch: The most events that the step gets at once, from 1 to 256. The default is the service's. With a `tx`,
             they share a transaction as a subscriber's do.
+        join_pool: Lets the adapter's pool or engine join the step's `tx`, as for a subscriber.
         options: The settings in `Options`, as for a subscriber.
     """
     if callable(name):
         raise DeclarationError("write `@step()`, with parentheses")
 
     def mark(method: Method) -> Method:
-        method.__dict__["__step__"] = (name, key, batch, options)
+        method.__dict__["__step__"] = (name, key, batch, join_pool, options)
         return method
 
     return mark
@@ -103,16 +109,18 @@ def steps_of(saga: type[Saga]) -> list[SagaStep]:
 def _steps_in(saga: type[Saga], method: Callable[..., Any]) -> list[SagaStep]:
     if "__step__" not in method.__dict__:
         return []
-    name, key, batch, options = method.__dict__["__step__"]
+    name, key, batch, join_pool, options = method.__dict__["__step__"]
     has_tx = takes(method, Tx)
     if inspect.iscoroutinefunction(method) and not has_tx:
         raise DeclarationError(f"{method.__qualname__}: a step does no I/O, so write `def`; one with a Tx can run SQL")
+    if join_pool and not has_tx:
+        raise DeclarationError(f"{method.__qualname__}: `join_pool` needs a transaction, so take a `Tx` or remove it")
     publishes, others = signature(method, Tx if has_tx else Effects, is_method=True)
     key = key or saga.__saga__.key
     steps = []
     for event in consumed(method, others):
         common = (name or _name(saga, event), publishes, method, event, options)
-        steps.append(SagaStep(*common, saga, key and key_field(event, key), has_tx, batch=batch))
+        steps.append(SagaStep(*common, saga, key and key_field(event, key), has_tx, batch=batch, join_pool=join_pool))
     return steps
 
 

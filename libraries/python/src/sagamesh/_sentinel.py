@@ -98,7 +98,6 @@ class Sentinel:
         finally:
             current_watch.set(outer)
             watch.release()
-            watch.ended.set_result(None)
             with self._lock:
                 self._watches.discard(watch)
                 self._needed_until = max(self._needed_until, time.monotonic() + _LINGER_SECONDS)

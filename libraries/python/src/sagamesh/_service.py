@@ -53,8 +53,8 @@ class Service(Registry[Db]):
     threads beside those. Handlers run at the isolation level of their connection, which the database, the role, your
     pool or engine, or Django's `OPTIONS` may set. A serialization failure or a deadlock uses no attempt.
 
-    Inside a handler, the pool or engine that the adapter has gives your other code the handler's own transaction. For a
-    second connection, whose commits are its own, use `outside_transaction()`.
+    Inside a handler, the adapter's pool or engine refuses to connect. Pass `tx.db` to your other code, or give the
+    handler `join_pool=True`, or use `outside_transaction()` for a second connection, whose commits are its own.
 
     The library keeps one connection beside the pool, and probes the database on it every second. That tells the sidecar
     whether your program can work, also with a pool of your own:
@@ -100,6 +100,7 @@ class Service(Registry[Db]):
         name: str | None = None,
         *,
         batch: int | None = None,
+        join_pool: bool = False,
         read_model: str | None = None,
         reset: Callable[[Tx[Db]], Awaitable[None] | None] | None = None,
         **options: Unpack[Options],
@@ -122,6 +123,8 @@ class Service(Registry[Db]):
                 alone for good if a statement or the schema is not plain, or if its transaction has hooks. The log and
                 `meshctl subscribers list` then say why. "Share transactions under load" in docs/guides/tuning.md has
                 the rule, and what still differs, such as `now()`.
+            join_pool: Lets the adapter's pool or engine join `tx`, for code that cannot take `tx.db`. Each of its
+                transactions becomes a savepoint, and the subscriber is never batched. It also applies to `reset`.
             read_model: The name under which it is rebuilt together with other subscribers.
             reset: A function of `tx` that deletes the subscriber's rows, for a rebuild.
             options: The settings in `Options`, such as `attempts=3` or `timeout=timedelta(seconds=5)`.
@@ -132,7 +135,7 @@ class Service(Registry[Db]):
             self._check_style(function, reset)
             publishes, others = signature(function, Tx)
             common = (name or dashed(function.__name__), publishes, function, _one_event(function, others), options)
-            self._register(Subscriber(*common, batch=batch, read_model=read_model, reset=reset))
+            self._register(Subscriber(*common, batch=batch, join_pool=join_pool, read_model=read_model, reset=reset))
             return function
 
         return declare
@@ -144,6 +147,7 @@ class Service(Registry[Db]):
         record: Callable[[Any, Any, Any], Awaitable[None] | None] | None = None,
         give_up: Callable[[Any, Any, GaveUp], Awaitable[None] | None] | None = None,
         give_up_after: timedelta | str | None = None,
+        join_pool: bool = False,
         **options: Unpack[Options],
     ) -> Callable[[Callable[[Call[P], E], Result]], Callable[[Call[P], E], Result]]:
         """Declares an outside call `(call: Call[...], event: SomeEvent)`. It may repeat; its events commit once.
@@ -161,6 +165,7 @@ class Service(Registry[Db]):
                 the call is never made again. If this function fails, it gets at least ten more attempts.
             give_up_after: Gives up this long after the first attempt, even if attempts are left. It is at most a day.
                 An attempt that is running then may finish.
+            join_pool: Lets the adapter's pool or engine join the `tx` of `record` and `give_up`, as for a subscriber.
             options: The settings in `Options`, such as `attempts=70` or `rate_limit="50/s"`.
         """
         _check_parentheses(name, "call")
@@ -179,10 +184,18 @@ class Service(Registry[Db]):
                 publishes += events_of_give_up(give_up, event)
             elif give_up_after is not None:
                 raise DeclarationError(f"{function.__qualname__}: `give_up_after` needs a function `give_up`")
+            if join_pool and not (record or give_up):
+                raise DeclarationError(f"{function.__qualname__}: `join_pool` needs a function `record` or `give_up`")
             common = (name or dashed(function.__name__), publishes, function, event, options)
-            self._register(
-                Subscriber(*common, is_call=True, record=recorded, give_up=give_up, give_up_after=give_up_after)
+            subscriber = Subscriber(
+                *common,
+                is_call=True,
+                record=recorded,
+                give_up=give_up,
+                give_up_after=give_up_after,
+                join_pool=join_pool,
             )
+            self._register(subscriber)
             return function
 
         return declare
@@ -201,6 +214,7 @@ class Service(Registry[Db]):
         personal: Sequence[str] = (),
         secret: Sequence[str] = (),
         batch: int | None = None,
+        join_pool: bool = False,
     ) -> Callable[[Callable[Concatenate[Tx[Db, P], Rest], Result]], Callable[Concatenate[Tx[Db, P], Rest], Result]]:
         """Declares an endpoint whose writes, events and reply commit once for each `Idempotency-Key`.
 
@@ -243,6 +257,8 @@ class Service(Registry[Db]):
                 transaction wait. If one fails after it has sent a statement, each request runs again alone, so do not
                 set it if the function acts outside the database. A request with a body above 16 KiB always runs alone,
                 and so does each under Django's URLs, where it has its own thread and connection.
+            join_pool: Lets the adapter's pool or engine join `tx`, as for a subscriber. It also applies to `outcome`,
+                and to the operation's `redo`.
         """
 
         def declare(
@@ -253,13 +269,13 @@ class Service(Registry[Db]):
             common = (name or dashed(function.__name__), publishes, function, *route_of(function, route, others))
             seconds = required_duration(wait, f"`wait` of {route}", DeclarationError).total_seconds()
             options = (context, outcome, only_publishes, recorded, seconds, user, Secrets(personal, secret))
-            self._register(Operation(*common, *options, batch=batch))
+            self._register(Operation(*common, *options, batch=batch, join_pool=join_pool))
             return function
 
         return declare
 
     def redo(
-        self, of: Callable[..., Any] | Publisher[Db, Any]
+        self, of: Callable[..., Any] | Publisher[Db, Any], *, join_pool: bool = False
     ) -> Callable[[Callable[[Tx[Db, P], E], Result]], Callable[[Tx[Db, P], E], Result]]:
         """Declares how to repeat a request of an operation or a named publisher, if a failover loses it.
 
@@ -267,7 +283,7 @@ class Service(Registry[Db]):
         return its reply. The transaction commits only if it publishes what the stream holds.
 
         In your rows, write `coalesce(mesh.original_time(), now())` in place of `now()`, so that they keep the time of
-        the lost transaction.
+        the lost transaction. With `join_pool`, the adapter's pool or engine joins `tx`, as for a subscriber.
         """
         operation = next((it for it in self._operations() if it.function is of), None)
         emitter = of._emitter if isinstance(of, Publisher) else operation
@@ -281,7 +297,8 @@ class Service(Registry[Db]):
                     raise DeclarationError(f"{function.__qualname__}: {emitter.name} does not publish {event.__name__}")
                 if any((it.name, it.event) == (emitter.name, event) for it in self._redos):
                     raise DeclarationError(f"{emitter.name} has two redos from {event.__name__}: keep one")
-                self._redos.append(Redo(emitter.name, emitter.publishes, function, event, operation))
+                joins = join_pool or bool(operation and operation.join_pool)
+                self._redos.append(Redo(emitter.name, emitter.publishes, function, event, operation, join_pool=joins))
             return function
 
         return declare

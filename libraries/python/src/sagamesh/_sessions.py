@@ -8,10 +8,11 @@ from sqlalchemy import Connection, RootTransaction, event
 from sqlalchemy.engine import ExceptionContext
 from sqlalchemy.orm import Session, SessionTransaction, scoped_session
 
+from ._commit_hooks import CommitHooks, after_commit_of
 from ._failures import FailedAfterCommit, transaction_ended
-from ._guests import current_caller
 from ._lease import Lease, current_lease
 from ._savepoints import Savepoints
+from ._turns import current_caller
 from ._watch import Watch
 
 _owned: dict[Any, "Owned"] = {}
@@ -30,7 +31,8 @@ class Owned:
         """The lease of the latest handler."""
         self._caller = current_caller()
         self._root: RootTransaction | None = None
-        self._has_seen_error = self._has_sent_commit = False
+        self.commit_hooks = CommitHooks()
+        self._has_seen_error = self._has_sent_commit = self._is_committed = False
 
     def begin(self) -> None:
         session = self._session
@@ -41,7 +43,7 @@ class Owned:
         session.begin()
         session.connection()
         self._root = connection.get_transaction()
-        vars(session).update(self._overrides())
+        vars(session).update(overrides_of(session))
 
     def commit(self) -> None:
         """The session's own commit, so that its listeners run around the real one."""
@@ -51,14 +53,16 @@ class Owned:
         except Exception as error:
             # A commit that has failed leaves its transaction on the connection.
             if self._has_sent_commit and self._connection.get_transaction() is None:
+                self._is_committed = True
                 raise FailedAfterCommit(error) from error
             raise
+        self._is_committed = True
 
     def close(self) -> None:
-        """An error here would hide the one that has ended the transaction."""
+        """Raises only for a commit hook, because any other error would hide the one that has ended the transaction."""
         session = self._session
         connection = self._connection
-        for name in self._overrides():
+        for name in overrides_of(session):
             vars(session).pop(name, None)
         try:
             if not (self._watch.is_down or self._watch.is_overdue):
@@ -73,27 +77,29 @@ class Owned:
             for close in (connection.close, session.close):
                 with suppress(Exception):
                     close()
+        # The connection is back in the pool, which the hooks may use.
+        self.commit_hooks.run(is_committed=self._is_committed)
 
     def check(self) -> None:
         """After a handler's rollback, the session would begin another transaction."""
         if self._root and not self._root.is_active:
             raise transaction_ended()
 
-    def _overrides(self) -> dict[str, Any]:
-        """Lets code that ends its own transactions run inside a handler, without ending the handler's."""
-        session = self._session
 
-        def commit() -> None:
-            while nested := session.get_nested_transaction():
-                nested.commit()
-            session.flush()
-            if session.expire_on_commit:
-                session.expire_all()
+def overrides_of(session: Session) -> dict[str, Any]:
+    """Lets code that ends its own transactions run inside a handler, without ending the handler's."""
 
-        def begin(nested: bool = False) -> SessionTransaction:
-            return type(session).begin(session, nested=True)
+    def commit() -> None:
+        while nested := session.get_nested_transaction():
+            nested.commit()
+        session.flush()
+        if session.expire_on_commit:
+            session.expire_all()
 
-        return {"commit": commit, "begin": begin, "close": session.expunge_all, "reset": session.expunge_all}
+    def begin(nested: bool = False) -> SessionTransaction:
+        return type(session).begin(session, nested=True)
+
+    return {"commit": commit, "begin": begin, "close": session.expunge_all, "reset": session.expunge_all}
 
 
 def owner_of(session: Session) -> Owned | None:
@@ -180,6 +186,10 @@ def _committing(connection: Connection) -> None:
 def _send_savepoint(session: Session, transaction: SessionTransaction) -> None:
     """The session would send it only with the next statement, which may follow an event or never come."""
     if transaction.nested and _followers.get(session):
+        if owner_of(session):
+            # SQLAlchemy would also call these listeners at the end of the savepoint.
+            hooks = after_commit_of(session)
+            hooks.receiver = hooks.listeners
         session.connection()
 
 

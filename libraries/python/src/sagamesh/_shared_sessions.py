@@ -50,6 +50,12 @@ def refuse_listeners(sessions: Any, engine: Engine) -> None:
             raise MustRunAlone(f"the application listens to {found[0][0]}")
 
 
+def refuse_session_listeners(session: Session) -> None:
+    """Raises `MustRunAlone` if the application takes part in the transactions of one of its own sessions."""
+    if found := _listeners(session, _SESSION_EVENTS):
+        raise MustRunAlone(f"the application listens to {found[0][0]}")
+
+
 @contextmanager
 def sharing(db: object, session: Session, info: dict[Any, Any]) -> Iterator[Callable[[], None]]:
     """See `Database._share`. `db` is `session` or its async form, and `info` is that of a new session."""

@@ -112,7 +112,8 @@ def _redo_of(service: Registry[Any], name: str, event_type: str) -> Redo | None:
 def _reset_hooks(service: Registry[Any], name: str) -> list[Handler]:
     subscribers = [it for it in service._emitters.values() if isinstance(it, Subscriber)]
     hooks = dict.fromkeys(it.reset for it in subscribers if it.reset and (it.read_model or it.name) == name)
-    return [Handler(name, (), hook) for hook in hooks]
+    joining = {subscriber.reset for subscriber in subscribers if subscriber.join_pool}
+    return [Handler(name, (), hook, join_pool=hook in joining) for hook in hooks]
 
 
 def _failure(service: Registry[Any], name: str, body: Any, error: Exception) -> Response:

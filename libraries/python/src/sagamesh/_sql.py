@@ -27,9 +27,6 @@ _TOKEN = re.compile(
     re.ASCII | re.DOTALL | re.VERBOSE,
 )
 _COMMENT_MARK = re.compile(r"/\*|\*/")
-# The first words of the statements that may only read, and the words with which those write all the same.
-_READING = {"select", "with", "values", "table", "show", "set", "savepoint", "release", "rollback", "(", ";"}
-_WRITING = {"insert", "update", "delete", "merge", "into"}
 _ASCII_LOWER = str.maketrans(string.ascii_uppercase, string.ascii_lowercase)
 # A longer text usually holds its values, and does not come again.
 _CACHED_LENGTH_MAX = 4096
@@ -57,19 +54,6 @@ def tokens(text: str) -> Iterator[str]:
             yield token.translate(_ASCII_LOWER)
         elif not token.startswith("--"):
             yield token
-
-
-@cached_by_text
-def may_write(text: str) -> bool:
-    """Whether a text changes anything, by its words. It cannot tell what an application's function in a query does."""
-    words = list(tokens(text))
-    for before, word, after in zip([";", *words], words, [*words[1:], ";"], strict=False):
-        if before == ";" and word not in _READING:
-            return True
-        is_lock = word == "update" and before in ("for", "key")
-        if (word in _WRITING and not is_lock) or (word == "mesh" and after == "."):
-            return True
-    return False
 
 
 def _after_comment(text: str, position: int) -> int:

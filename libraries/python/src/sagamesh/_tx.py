@@ -8,9 +8,9 @@ from uuid import UUID
 from ._database import Database, Db, call
 from ._effects import Emitter, Envelope, Tx
 from ._failures import Fault, blame, fault_of, resembles_outage
-from ._guests import Guests, current_guests
 from ._handlers import Handler
 from ._lease import Lease, current_lease
+from ._pool_access import restricting_pool
 from ._sandbox import refuse_other_database
 from ._savepoints import Savepoints
 from ._watch import time_limit
@@ -54,19 +54,15 @@ async def handling(
             lease = Lease(emitter.name, database, db)
             async with database._lend(db, lease) as tx.db:
                 lease.lent = tx.db
-                guests = Guests(lease)
-                lease_token = current_lease.set(lease)
-                guests_token = current_guests.set(guests)
+                token = current_lease.set(lease)
                 try:
-                    yield tx
-                    await guests.keep(is_async=database.is_async)
-                except BaseException:
-                    await guests.discard()
-                    raise
+                    async with restricting_pool(lease, join_pool=emitter.join_pool) as access:
+                        if access.joined:
+                            tx._in_turn = access.joined.add_effect
+                        yield tx
                 finally:
                     tx._has_ended = lease.has_ended = True
-                    current_guests.reset(guests_token)
-                    current_lease.reset(lease_token)
+                    current_lease.reset(token)
         else:
             try:
                 yield tx

@@ -3,7 +3,7 @@
 import math
 import time
 from collections.abc import Callable, Iterator
-from concurrent.futures import Future, InvalidStateError
+from concurrent.futures import InvalidStateError
 from contextlib import contextmanager, suppress
 from contextvars import ContextVar
 from threading import Lock
@@ -53,10 +53,6 @@ class Watch:
         self._deadline = math.inf
         self._member_deadline = math.inf
         self._job = current_job()
-        self.ended: Future[None] = Future()
-        """Done after the commit or the rollback."""
-        # A running future cannot be cancelled by one of those who wait for it.
-        self.ended.set_running_or_notify_cancel()
         self._is_released = False
         self._undo: Callable[[], None] | None = None
         self._lock = Lock()

@@ -18,12 +18,13 @@ from django.db.backends.base.base import BaseDatabaseWrapper
 from django.db.backends.signals import connection_created
 from django.db.backends.utils import CursorWrapper
 from django.db.utils import load_backend
+from django.dispatch import receiver
 from django.http import Http404, HttpRequest, HttpResponse
 from django.urls import URLPattern, path
 from psycopg import Connection, Cursor
 from psycopg.conninfo import conninfo_to_dict
 
-from . import _effects, _pools, _sidecar
+from . import _effects, _pools, _psycopg_access, _sidecar
 from ._adapter import Adapter
 from ._address import configured_url, for_libpq, password_file, with_defaults
 from ._batch import keep_alone
@@ -38,6 +39,7 @@ from ._hooks import MustRunAlone, package_of, refuse_hooks
 from ._http import Request, Response
 from ._lease import Lease, guarding
 from ._operations import Host, Invocation
+from ._pool_access import running_access
 from ._registry import Registry
 from ._routing import not_allowed
 from ._savepoints import Savepoints
@@ -83,9 +85,9 @@ def database_settings(url: str | None = None) -> dict[str, Any]:
 class Django(Adapter[BaseDatabaseWrapper]):
     """A handler runs in `transaction.atomic(using)`, so models need no `tx.db`, which is that connection.
 
-    Use models only in the handler's own thread, and only until the handler ends. Models use their thread's connection,
-    which the library cannot take away, so any other write commits on its own. With several databases, only the alias
-    `using` commits with the handler's events. If an `on_commit` function fails, the commit stands.
+    Use models only in the handler's own thread, since each thread has its own connection. A thread that has inherited
+    the handler's context variables is refused, and the writes of any other commit on their own. With several databases,
+    only the alias `using` commits with the handler's events. If an `on_commit` function fails, the commit stands.
 
     A handler that uses `on_commit` runs alone, whatever its `batch`. So does all work if you receive the signal
     `connection_created`, or if the `ENGINE` is not one of Django's own.
@@ -156,7 +158,8 @@ class Django(Adapter[BaseDatabaseWrapper]):
 
     def _connect(self, db: Any, watch: Watch) -> None:
         if db.pool:
-            _pools.adopt(db.pool, self._sentinel, is_async=False)
+            if _pools.adopt(db.pool, self._sentinel, is_async=False):
+                _psycopg_access.restrict_pool(db.pool, self)
             watch.give_back = partial(_pools.make_room, db.pool)
         elif db.connection is None:
             db.settings_dict["OPTIONS"] = with_defaults(db.settings_dict["OPTIONS"])
@@ -243,6 +246,25 @@ class Django(Adapter[BaseDatabaseWrapper]):
             db.on_commit(function)
 
 
+@receiver(connection_created)
+def _guard(connection: BaseDatabaseWrapper, **_: Any) -> None:
+    # `execute_wrapper` removes the last entry, and its block may be open now.
+    if _refuse_other_connection not in connection.execute_wrappers:
+        connection.execute_wrappers.insert(0, _refuse_other_connection)
+
+
+def _refuse_other_connection(execute: Callable[..., Any], query: Any, values: Any, many: bool, context: Any) -> Any:
+    access = running_access()
+    own = access.lease.db if access and not access.is_outside else None
+    db = context["connection"]
+    if access and isinstance(own, BaseDatabaseWrapper) and db is not own and db.alias == own.alias:
+        raise RuntimeError(
+            f"{access.lease.name} uses Django's connection of another thread, which is not part of its transaction: "
+            "use models in the handler's own thread, or use `outside_transaction()` for work that commits on its own"
+        )
+    return execute(query, values, many, context)
+
+
 def _note_error(watch: Watch, execute: Callable[..., Any], *arguments: Any) -> Any:
     try:
         return execute(*arguments)
@@ -310,7 +332,9 @@ def _owning_its_transaction(view: Any) -> Any:
 
 def _receive(request: HttpRequest) -> Request:
     headers = {name.lower(): value for name, value in request.headers.items()}
-    return Request(headers, request.body, request.META.get("REMOTE_ADDR"), request, request.META.get("QUERY_STRING", ""))
+    return Request(
+        headers, request.body, request.META.get("REMOTE_ADDR"), request, request.META.get("QUERY_STRING", "")
+    )
 
 
 def _send(response: Response) -> HttpResponse:

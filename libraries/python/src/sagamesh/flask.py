@@ -8,10 +8,9 @@ from flask import Flask, Response, request
 from werkzeug.exceptions import HTTPException, RequestEntityTooLarge
 
 from . import _http
-from ._guests import watch_sqlalchemy
 from ._handlers import PLACEHOLDER, Operation
 from ._operations import Host, Invocation
-from ._registry import Registry
+from ._registry import Registry, watch_sqlalchemy
 from ._routing import sidecar_route
 from .wsgi import RecordRequests, answer_with, path_of, serving
 
@@ -23,8 +22,8 @@ def mount(
 ) -> None:
     """Adds the sidecar's routes and the operations. Call it after the handlers are declared.
 
-    Every handler runs in an application context of its own. There, `db.session` of Flask-SQLAlchemy joins the
-    handler's transaction if the adapter has `db.engine`, and otherwise a write on it fails.
+    Every handler runs in an application context of its own. There, Flask-SQLAlchemy's `db.session` is the
+    handler's transaction if the adapter has `db.engine`, and otherwise it is refused.
 
     Args:
         prefix: Comes before the path of each operation.
@@ -69,8 +68,8 @@ def _view(app: Flask, service: Registry[Any], operation: Operation) -> Callable[
 
 
 def _release_session(app: Flask) -> None:
-    """A login has read its user on `db.session`, which could not join the handler while it keeps that connection."""
+    """A login has read its user on `db.session`, which the handler could not use while it keeps that connection."""
     if (extension := app.extensions.get("sqlalchemy")) and watch_sqlalchemy():
-        from ._guest_sessions import release_if_only_read
+        from ._flask_session import release_if_only_read
 
         release_if_only_read(extension.session())

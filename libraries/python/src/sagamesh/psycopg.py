@@ -1,7 +1,7 @@
 """The adapters for psycopg 3, whose `tx.db` is a connection."""
 
 from collections.abc import AsyncIterator, Callable
-from contextlib import AbstractAsyncContextManager, AbstractContextManager, asynccontextmanager
+from contextlib import AbstractAsyncContextManager, AbstractContextManager, asynccontextmanager, nullcontext
 from functools import partial
 from typing import Any, TypeAlias
 
@@ -18,15 +18,15 @@ from psycopg import (
 from psycopg.rows import tuple_row
 from psycopg_pool import AsyncConnectionPool, ConnectionPool
 
-from . import _connections, _effects, _pools
+from . import _connections, _effects, _pools, _psycopg_access
 from ._adapter import Adapter
 from ._address import CONNECT_SECONDS, configured_url, database_url, password_file, pool_size
 from ._database import Db, drive, invoke
 from ._drivers import is_quiet
 from ._effects import Publishes
-from ._guest_connections import admit_guests
 from ._lease import Lease
 from ._patience import limit
+from ._pool_access import PoolAccess
 from ._savepoints import Savepoints
 from ._screen import Screen
 from ._watch import Watch, current_watch, selection
@@ -61,7 +61,7 @@ class _OnPool(Adapter[Db]):
 
     def _adopt(self, pool: Any) -> None:
         if _pools.adopt(pool, self._sentinel, is_async=self.is_async):
-            admit_guests(pool, self)
+            _psycopg_access.restrict_pool(pool, self)
 
     def _new_pool(self, url: str, **options: Any) -> Any:
         kind: Any = AsyncConnectionPool if self.is_async else ConnectionPool
@@ -114,6 +114,11 @@ class _OnPool(Adapter[Db]):
 
     def _lend(self, db: Db, lease: Lease) -> AbstractAsyncContextManager[Db]:
         return _connections.lending(db, lease) if _is_connection(db) else super()._lend(db, lease)
+
+    def _enlist(self, access: PoolAccess, *, join_pool: bool) -> AbstractContextManager[None]:
+        if join_pool and _is_connection(access.lease.db):
+            _psycopg_access.join_pool(access)
+        return nullcontext()
 
     @asynccontextmanager
     async def _follow(self, db: Db, savepoints: Savepoints) -> AsyncIterator[None]:

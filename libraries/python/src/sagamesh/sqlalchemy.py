@@ -1,12 +1,12 @@
 """The adapters for SQLAlchemy 2, whose `tx.db` is a session.
 
 In a handler the session's `commit()` only flushes, so existing code that calls it works. Its `rollback()` ends the
-transaction, and fails the delivery. The engine's other sessions and connections join that transaction.
+transaction, and fails the delivery. The engine's other sessions and connections need `join_pool=True`.
 """
 
 import ssl
 from collections.abc import AsyncIterator, Callable, Coroutine
-from contextlib import AbstractAsyncContextManager, AbstractContextManager, asynccontextmanager
+from contextlib import AbstractAsyncContextManager, AbstractContextManager, asynccontextmanager, nullcontext
 from typing import Any, TypeAlias
 
 import sqlalchemy
@@ -33,13 +33,16 @@ from ._address import (
     system_authorities,
     with_defaults,
 )
+from ._application_sessions import bind_flask_session
 from ._database import Db, drive, invoke
 from ._drivers import driver_of
 from ._effects import Publishes
+from ._engine_access import joining_engine, restrict_engine
 from ._errors import DeclarationError
-from ._guest_sessions import admit_guests
+from ._flask_session import flask_sessions, release_if_only_read, session_set_aside
 from ._lease import Lease, guarding
 from ._patience import limit
+from ._pool_access import PoolAccess
 from ._savepoints import Savepoints
 from ._screen import Screen
 from ._sessions import Owned, flush, followers_of, note_error, owner_of, session_of
@@ -130,7 +133,7 @@ class _OnEngine(Adapter[Db]):
         sentinel = self._sentinel
         engine: Engine = bind.sync_engine if self.is_async else bind
         if sentinel.adopts(engine.pool):
-            admit_guests(engine.pool, engine, self)
+            restrict_engine(engine.pool, engine, self)
         if not sentinel.adopts(engine):
             return engine
         ping = engine.dialect.do_ping
@@ -194,6 +197,19 @@ class _OnEngine(Adapter[Db]):
             owned.lease = lease
         return guarding(db, lease)
 
+    def _enlist(self, access: PoolAccess, *, join_pool: bool) -> AbstractContextManager[None]:
+        if sessions := flask_sessions(self):
+            # An operation's `context` may have read on it since the request began.
+            release_if_only_read(sessions())
+        owned = owner_of(session_of(access.lease.db))
+        if owned and join_pool:
+            return joining_engine(access, owned, is_async=self.is_async)
+        bind_flask_session(access)
+        return nullcontext()
+
+    def _set_connection_aside(self) -> AbstractContextManager[None]:
+        return session_set_aside(self)
+
     @asynccontextmanager
     async def _follow(self, db: Db, savepoints: Savepoints) -> AsyncIterator[None]:
         followers = await self._blocking(followers_of, session_of(db))
@@ -230,8 +246,8 @@ class SQLAlchemy(_OnEngine[Session]):
     The default engine has 16 connections, unless mesh.toml sets `connections`. Your own engine may use psycopg,
     psycopg2 or, with `AsyncSQLAlchemy`, asyncpg.
 
-    Your `before_commit` and `after_commit` listeners run around the real commit, and not for a rollback. As always,
-    they also run when a `begin_nested()` block ends. If `after_commit` fails, the commit stands.
+    Your `before_commit` and `after_commit` listeners run around the real commit, and not for a rollback. When a
+    `begin_nested()` block ends, only `before_commit` runs. If `after_commit` fails, the commit stands.
 
     Work runs alone, whatever its `batch`, if you listen to the begin or end of a transaction or to the pool's checkout,
     or override those methods of `Session`. So does a handler that adds a listener or an option to its session.
