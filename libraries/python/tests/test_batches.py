@@ -370,6 +370,7 @@ def test_the_other_drivers_of_sqlalchemy_share_only_plain_statements(start_reuse
     for shop.act in (lambda tx, _: execute(tx.db, "set local work_mem = 777"), lambda tx, _: driver_of(tx.db)):
         shop.forget_why_alone()
         assert "runs_alone" in shop.deliver("c", "d").json
+    shop.act = add
     assert (shop.deliver("c").status, committed(shop.bed), shop.transactions()) == (200, (3, 3, 3), 2)
 
 
