@@ -2,7 +2,7 @@
 
 import { z } from "zod";
 
-import { event, Problem, Reject, RetryAfter, type Tx } from "../src/index.ts";
+import { event, outsideTransaction, Problem, Reject, RetryAfter, type Tx } from "../src/index.ts";
 import type { Orm } from "./orms.ts";
 
 export const Noted = event("noted", z.object({ id: z.string(), what: z.string() }), { key: "id" });
@@ -84,7 +84,7 @@ export const HARMLESS: Record<string, Habit> = {
   "sets a context": ({ tx, index }) => tx.setContext("region", `r${index}`),
   "releases a savepoint": (scene) => tryInSavepoint(scene, insert(scene, "'saved'")),
   "reads under row security": (scene) => note(scene, "(select sum(cents) from invoice)"),
-  "writes through the application's client": (scene) => scene.orm.statement(scene.orm.client, insert(scene, "'own'")),
+  "reads in outsideTransaction": ({ orm }) => outsideTransaction(() => orm.statement(orm.client, "select 1")),
   "fills a deferred key in order": (scene) => inTurn(scene, addParent(scene), addChild(scene)),
 };
 

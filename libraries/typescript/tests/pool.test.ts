@@ -1,7 +1,6 @@
 // The application's own pool or client inside a handler, and the isolation level that the application has chosen.
 
 import assert from "node:assert/strict";
-import { AsyncLocalStorage } from "node:async_hooks";
 import { randomUUID } from "node:crypto";
 import { once } from "node:events";
 import { test } from "node:test";
@@ -29,8 +28,6 @@ const Asked = event("desk.asked", id, { key: "id" });
 const Done = event("done", id, { key: "id" });
 type Handler = (tx: Delivery<unknown, typeof Done>) => unknown;
 
-/** The test runner keeps an object in each test's context, which would end every batch. */
-const outsideTests = AsyncLocalStorage.snapshot();
 const startClock = stopClock();
 const server = await startServer();
 const direct = new pg.Pool({ connectionString: server.url });
@@ -51,7 +48,7 @@ function bench<Db>(database: Database<Db>, options: JoinOptions = {}) {
       const event = posted("desk.asked.v1", { id }, { id, subject: id, correlationid: id });
       return withTicket({ service: "shop", name: "work", publishes: [Done] }, event as never);
     });
-    return outsideTests(() => send(service, "POST /mesh/subscribers/work", events));
+    return send(service, "POST /mesh/subscribers/work", events);
   };
   const assertFails = async (handler: Handler, reason: RegExp) => {
     const { status, body } = await deliver(handler);

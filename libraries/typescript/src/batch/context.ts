@@ -41,6 +41,8 @@ function findsKnownStore(): boolean {
 
 function isMutable(store: unknown): boolean {
   if (typeof store !== "object" || store === null || store === Incoming.current()) return false;
+  // `node:test` stores the running test, which is an asynchronous resource and no data of the application.
+  if (store instanceof AsyncResource) return false;
   // The methods of OpenTelemetry's context return a changed copy.
   return !("getValue" in store && "setValue" in store && "deleteValue" in store);
 }
