@@ -130,7 +130,10 @@ async fn a_batch_of_requests_stores_what_each_would_alone() {
         call(&mut tx, CLAIM_REQUESTS, json!(requests)).await.unwrap();
         call(&mut tx, APPLY_BATCH, json!(members)).await.unwrap();
         let together = stored(&mut tx).await;
-        let roots = sqlx::query_scalar("select root_id from mesh.idempotency order by key");
+        let roots = sqlx::query_scalar(
+            "select root_id from unnest(array['a', 'b', 'c']) as header join mesh.idempotency
+             on key = 'restored ' || mesh.digest(convert_to(concat_ws(chr(31), 'mesh/http', 'open', header), 'UTF8')) order by header",
+        );
         let roots: Vec<Uuid> = roots.fetch_all(&mut *tx).await.unwrap();
         tx.rollback().await.unwrap();
 

@@ -68,7 +68,7 @@ async fn no_snapshot_hides_a_rebuild_from_a_claim() {
 async fn no_snapshot_hides_a_stored_reply_from_a_request() {
     let database = database().await;
     let pool = database.pool();
-    for (level, key) in LEVELS.into_iter().zip(["a", "b"]) {
+    for (level, key) in LEVELS.into_iter().zip([UUID, "0198c0de-0000-7000-8000-00000000abce"]) {
         let mut late = begin(pool, level).await;
         let mut first = begin(pool, level).await;
         call(&mut first, REQUEST, request(key)).await.unwrap();
@@ -80,6 +80,27 @@ async fn no_snapshot_hides_a_stored_reply_from_a_request() {
         assert_eq!(call(&mut again, REQUEST, request(key)).await.unwrap()["replayed"], true);
     }
     assert_eq!(count(pool, "select count(*) from mesh.idempotency").await, 2);
+}
+
+#[tokio::test]
+async fn serializable_requests_with_different_keys_or_callers_do_not_conflict() {
+    let database = database().await;
+    let mut running = Vec::new();
+    for (key, user) in [("a", None), ("b", None), ("c", Some("ada")), ("c", Some("bob")), ("d", Some("ada"))] {
+        let mut tx = begin(database.pool(), LEVELS[1]).await;
+        let mut request = request(key);
+        request["user_id"] = json!(user);
+        call(&mut tx, REQUEST, request).await.unwrap();
+        running.push(tx);
+    }
+    for (key, tx) in running.iter_mut().enumerate() {
+        let mut event = publish(&json!({}));
+        event["key"] = json!(key.to_string());
+        call(tx, APPLY, json!({ "effects": [[event]], "reply": { "status": 204 } })).await.unwrap();
+    }
+    for tx in running {
+        tx.commit().await.unwrap();
+    }
 }
 
 /// Runs a library's step, and returns the state that it has found.
