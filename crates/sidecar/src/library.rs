@@ -1,5 +1,6 @@
 //! Hands the runtime what a program on a library declares.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
@@ -34,6 +35,10 @@ impl Program for LibraryProgram {
         post: Post,
     ) -> BoxFuture<'a, Result<Answer, Failure>> {
         Box::pin(self.webhook.ask(path, media_type, post))
+    }
+
+    fn failure(&self, status: u16, headers: &HashMap<String, String>, body: &str) -> Option<Failure> {
+        self.webhook.failure(status.try_into().ok()?, &headers.try_into().ok()?, body.as_bytes())
     }
 
     fn request(&self, request: RouteRequest) -> BoxFuture<'_, anyhow::Result<(u16, String)>> {

@@ -9,7 +9,7 @@ use std::time::Duration;
 use anyhow::{Context, anyhow, bail};
 use cli_base::clock;
 use futures_util::future::BoxFuture;
-use reqwest::header::{ACCEPT_ENCODING, CONTENT_TYPE, HeaderValue};
+use reqwest::header::{ACCEPT_ENCODING, CONTENT_TYPE, HeaderMap, HeaderValue};
 use reqwest::{Client, ClientBuilder, RequestBuilder, Response, StatusCode, Url, redirect};
 use sagamesh::remote::{Answer, ClosedConnection, Post, ProgramHealth, ReplyEvent, Transport};
 use sagamesh::{Failure, OrReject};
@@ -123,6 +123,13 @@ impl Webhook {
         };
         self.clients.returned(is_pooled);
         Ok(Answer { status: status.as_u16(), body: body.map_err(|failure| self.of_library(status, failure)) })
+    }
+
+    /// What a library's response means, if that is part of another.
+    pub(crate) fn failure(&self, status: StatusCode, headers: &HeaderMap, body: &[u8]) -> Option<Failure> {
+        let excerpt = body.get(..EXCERPT_BYTES).unwrap_or(body);
+        let failure = reply::verdict(status, headers, excerpt, clock::now().as_offset()).err()?;
+        Some(self.of_library(status, failure))
     }
 
     /// A library's 503 is an outage, so the delivery keeps its place in its key's order. A replay checks no health, and

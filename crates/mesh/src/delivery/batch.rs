@@ -1,6 +1,7 @@
 //! Settles several first deliveries with one commit, where the store can.
 //!
-//! A batch never decides a failure. A delivery that fails in it is rolled back without using an attempt, and runs alone.
+//! A batch never concludes a failure, so each delivery that fails in it is then delivered alone. If its handler had sent no SQL, that
+//! delivery takes the [failure](super::incoming::BatchFailures) over. Otherwise the handler is rolled back and runs again.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -38,7 +38,10 @@ pub(super) async fn execute<I: Inbox>(
     let mut tries = 0;
     loop {
         let found = delivery.inbox.find_rows(incoming).await;
-        let ended = guarded(delivery, subscriber, incoming, attempt, letter).await;
+        let ended = match incoming.batch_failures.take(subscriber.name()) {
+            Some(failure) => ExecutionEnd::Failed(failure),
+            None => guarded(delivery, subscriber, incoming, attempt, letter).await,
+        };
         if let ExecutionEnd::Failed(failure) = &ended
             && let Some(input) = failure.quoted_input()
         {
@@ -153,7 +156,7 @@ fn panicked(error: JoinError) -> anyhow::Error {
     panic_error(&*panic)
 }
 
-pub(super) fn panic_error(panic: &(dyn Any + Send)) -> anyhow::Error {
+pub(crate) fn panic_error(panic: &(dyn Any + Send)) -> anyhow::Error {
     let text = panic.downcast_ref::<&str>().copied().map(str::to_owned);
     let text = text.or_else(|| panic.downcast_ref::<String>().cloned());
     anyhow::anyhow!("the handler panicked: {}", text.as_deref().unwrap_or("no message"))

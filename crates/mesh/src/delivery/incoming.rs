@@ -1,5 +1,6 @@
 //! A received message: its bytes, its envelope and its delivery metadata.
 
+use std::collections::HashMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -10,6 +11,7 @@ use uuid::Uuid;
 use super::content::Content;
 use crate::base::redaction;
 use crate::base::sharing::HandlerTime;
+use crate::handler::failure::Failure;
 
 /// One received message.
 #[derive(Debug)]
@@ -25,6 +27,30 @@ pub(crate) struct Incoming {
     pub(crate) handler_time: HandlerTime,
     /// The saga's state or the call's result that the last error of a handler has quoted.
     quoted_input: Mutex<String>,
+    pub(crate) batch_failures: BatchFailures,
+}
+
+/// The failures with which a message's handlers have left a batch, by subscriber. Each stands for the execution of the first
+/// attempt, which the ordinary delivery then counts and concludes.
+#[derive(Debug, Default)]
+pub(crate) struct BatchFailures(Mutex<HashMap<&'static str, Failure>>);
+
+impl BatchFailures {
+    pub(crate) fn insert(&self, subscriber: &'static str, failure: Failure) {
+        self.lock().insert(subscriber, failure);
+    }
+
+    pub(crate) fn contains(&self, subscriber: &str) -> bool {
+        self.lock().contains_key(subscriber)
+    }
+
+    pub(super) fn take(&self, subscriber: &str) -> Option<Failure> {
+        self.lock().remove(subscriber)
+    }
+
+    fn lock(&self) -> MutexGuard<'_, HashMap<&'static str, Failure>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
 }
 
 impl Incoming {
@@ -52,6 +78,7 @@ impl Incoming {
             redelivered,
             handler_time,
             quoted_input,
+            batch_failures: BatchFailures::default(),
         }
     }
 
@@ -82,6 +109,7 @@ impl Incoming {
             unscoped_id: None,
             handler_time: HandlerTime::default(),
             quoted_input: Mutex::default(),
+            batch_failures: BatchFailures::default(),
             ..*self
         })
     }

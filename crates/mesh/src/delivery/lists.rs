@@ -1,6 +1,6 @@
 //! Gathers the first attempts of a library's subscriber into lists, each of which is one request and one transaction.
 //!
-//! A list is a [batch](super::batch), and so never decides a failure. The consumer runs one event of a key at a time, so the keys
+//! A list is a [batch](super::batch), and so never concludes a failure. The consumer runs one event of a key at a time, so the keys
 //! of its deliveries differ.
 
 use std::sync::Arc;

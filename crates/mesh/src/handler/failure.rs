@@ -89,7 +89,7 @@ impl Failure {
     /// behind it; other keys and subscribers continue. The delay is clamped to between 100 ms and a day, and the retry may come
     /// about a second late.
     ///
-    /// A handler that shared its transaction with others first runs again alone. So make outside calls from a
+    /// A handler that has sent SQL in a shared transaction first runs again alone. So make outside calls from a
     /// [`CallSubscriber`](crate::CallSubscriber), whose `Call::attempt` counts every call.
     ///
     /// # Examples

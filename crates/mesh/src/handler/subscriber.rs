@@ -68,8 +68,9 @@ pub trait Subscriber<Context: Send = Tx>: Send + Sync + 'static {
     /// one with statements in a database whose isolation level is above `read committed`. The log and `meshctl subscribers list`
     /// give the reason.
     ///
-    /// A handler that waits 100 ms for a lock, needs a constraint to be deferred, or is still running after a second, is rolled back
-    /// and runs again alone. None of this uses an attempt.
+    /// A handler that fails before its first statement leaves the transaction, and the others commit. One that fails later, waits
+    /// 100 ms for a lock, needs a constraint to be deferred, or is still running after a second, is rolled back with those before it.
+    /// They run again, which uses no attempt.
     ///
     /// Turn it off when the handler needs its own `now()`, where `clock_timestamp()` or the event's time will not do.
     const SHARES_TRANSACTIONS: bool = true;

@@ -69,7 +69,7 @@ pub trait Operation: Send + Sync + 'static {
     const PUBLISHES: Publishes = Publishes::UNSTATED;
 
     /// Whether requests that arrive at the same time may share a transaction and its commit, as deliveries do. They run one after
-    /// the other. When one of them fails, all are rolled back and run again alone.
+    /// the other. When one of them fails after it has sent a statement, all are rolled back and run again alone.
     ///
     /// Turn it on for a busy operation that is quick and rarely refuses. Leave it off when `execute` does anything outside the
     /// database, which a rerun repeats. An operation that is not [plain](crate::Subscriber::SHARES_TRANSACTIONS) runs alone anyway.

@@ -1,7 +1,7 @@
 //! Runs several requests in one transaction, for operations that allow it.
 //!
-//! A shared transaction only produces successful responses. A request whose key is already used or locked, and every request of
-//! a failed transaction, is rerun alone and gets its response from that run.
+//! A request that fails before it has sent any SQL leaves the transaction with its problem. A request whose key is already used or
+//! locked, and every request of a failed transaction, is rerun alone and gets its response from that run.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -32,9 +32,12 @@ pub(super) struct Member<O: Operation> {
     ended: oneshot::Sender<MemberEnd>,
 }
 
+/// What a request's operation has returned.
+type Outcome = Result<Rendered, Problem>;
+
 /// How a shared transaction ended for one request.
 enum MemberEnd {
-    Done(Rendered),
+    Done(Outcome),
     /// The request must be rerun alone.
     RunAlone,
     /// The commit's outcome is unknown.
@@ -66,7 +69,7 @@ pub(super) async fn settle<O: Operation>(
     }
     // No outcome arrives if the leader's connection was abandoned.
     match outcome.await.unwrap_or(MemberEnd::InDoubt) {
-        MemberEnd::Done(reply) => Ok(reply.into_response()),
+        MemberEnd::Done(outcome) => outcome.map(Rendered::into_response),
         MemberEnd::RunAlone => transaction::settle(operation, mesh, &call).await,
         // The idempotency key tells another run whether the commit has happened.
         MemberEnd::InDoubt if call.claim.is_some() => {
@@ -96,12 +99,12 @@ async fn run<O: Operation>(operation: &O, mesh: &Mesh, members: &[Member<O>]) ->
     if committed.is_ok() {
         failpoints::hit("api.after_commit_before_reply");
     }
-    let end = |(member, reply): (&Member<O>, Option<Rendered>)| match (&committed, reply, &member.call.claim) {
+    let end = |(member, reply): (&Member<O>, Option<Outcome>)| match (&committed, reply, &member.call.claim) {
         (Ok(()), Some(reply), claim) => {
             claim.iter().for_each(|_| metrics::idempotent_request(O::NAME, KeyState::FRESH));
             MemberEnd::Done(reply)
         }
-        (Err(error), Some(_), _) if is_outage(error) => MemberEnd::InDoubt,
+        (Err(error), Some(Ok(_)), _) if is_outage(error) => MemberEnd::InDoubt,
         _ => MemberEnd::RunAlone,
     };
     members.iter().zip(replies).map(end).collect()
@@ -112,7 +115,7 @@ async fn work<O: Operation>(
     operation: &O,
     tx: &mut Tx,
     members: &[Member<O>],
-) -> Result<Vec<Option<Rendered>>, Problem> {
+) -> Result<Vec<Option<Outcome>>, Problem> {
     let keys = claim_keys(tx, members).await?;
     let watchdog = tx.watch_handlers().await?;
     let replies = execute_all(operation, tx, members, &keys, &watchdog).await;
@@ -122,7 +125,7 @@ async fn work<O: Operation>(
         .iter()
         .zip(keys.iter().zip(&replies))
         .filter_map(|(Member { call, .. }, (key, reply))| {
-            let (claim, key, reply) = (call.claim.as_ref()?, key.as_ref()?, reply.as_ref()?);
+            let (claim, key, reply) = (call.claim.as_ref()?, key.as_ref()?, reply.as_ref()?.as_ref().ok()?);
             Some(Completed { claim, key, root_id: call.root_id, reply })
         })
         .collect();
@@ -156,7 +159,7 @@ async fn execute_all<O: Operation>(
     members: &[Member<O>],
     keys: &[Option<NewKey>],
     watchdog: &Watchdog,
-) -> Result<Vec<Option<Rendered>>, Problem> {
+) -> Result<Vec<Option<Outcome>>, Problem> {
     let too_slow = || Problem::unavailable("a request took too long to share its transaction");
     let mut replies = Vec::with_capacity(members.len());
     for (Member { call, span, .. }, key) in members.iter().zip(keys) {
@@ -169,11 +172,16 @@ async fn execute_all<O: Operation>(
         }
         let execution = async {
             let interrupt = tx.begin_handler(O::NAME, Origin::root(call.root_id));
-            let reply = interrupt.guard(call.execute(operation, tx, key.as_ref())).await.map_err(Problem::internal)?;
-            tx.end_handler();
-            reply
+            interrupt.guard(call.execute(operation, tx, key.as_ref())).await.map_err(Problem::internal)
         };
-        replies.push(Some(watchdog.wait_for(execution.instrument(span.clone())).await.ok_or_else(too_slow)??));
+        let outcome = watchdog.wait_for(execution.instrument(span.clone())).await.ok_or_else(too_slow)??;
+        tx.end_handler();
+        replies.push(match outcome {
+            Err(problem) if !tx.discard_handler() => return Err(problem),
+            // It has lost a race in another transaction, and gets its further runs alone.
+            Err(problem) if problem.race().is_some() => None,
+            outcome => Some(outcome),
+        });
     }
     watchdog.wait_for(tx.send_deferred()).await.ok_or_else(too_slow)??;
     replies.resize_with(members.len(), || None);

@@ -17,8 +17,8 @@ impl TestBed {
     /// Delivers the events, with fresh ids, in one [shared transaction](crate::Subscriber::SHARES_TRANSACTIONS) that holds
     /// [deferred writes](crate::Tx::defer) back. Returns each subscriber's verdict, for each event. One event is enough.
     ///
-    /// As in a service, the handlers run again if one of them fails. A delivery that has failed, or that may not share a
-    /// transaction, then runs alone.
+    /// As in a service, the handlers run again if one of them fails after it has sent a statement. That delivery then runs
+    /// alone, as does one that may not share a transaction.
     ///
     /// # Errors
     /// When an event cannot be encoded, or two have the same key.

@@ -1,6 +1,7 @@
 //! Requests that share a transaction get the same replies as they would alone, and overload is refused.
 
 use std::collections::HashSet;
+use std::sync::atomic::Ordering;
 
 use futures_util::future::join_all;
 use reqwest::{RequestBuilder, StatusCode};
@@ -84,6 +85,25 @@ async fn a_refused_request_rolls_back_and_the_rest_of_its_batch_commits_once() {
         assert_eq!(status, if name(n) == "closed" { StatusCode::CONFLICT } else { StatusCode::CREATED });
     }
     assert_eq!((shop.value("a").await, shop.value("closed").await, shop.published().await), (35, 0, 35));
+}
+
+#[tokio::test]
+async fn a_request_that_is_refused_before_its_first_statement_leaves_its_batch() {
+    let shared = wait::until("a shared commit", PATIENCE, || async {
+        let shop = Shop::open().await;
+        let name = |n| if n % 4 == 1 { "unknown".to_owned() } else { format!("t{n}") };
+        let answers = at_once((0..40).map(|n| shop.add(&format!("/together/{}", name(n)), &key(n)))).await;
+        for (n, (status, _)) in (0..).zip(answers) {
+            assert_eq!(status, if n % 4 == 1 { StatusCode::NOT_FOUND } else { StatusCode::CREATED });
+        }
+        assert_eq!(shop.runs.load(Ordering::Relaxed), 40, "nothing runs again");
+        assert_eq!((shop.published().await, shop.stored_replies().await), (30, 30));
+        // Of any four neighbours, one is refused.
+        let largest = sqlx::query_scalar("select count(*) from tally group by xmin::text order by 1 desc limit 1");
+        let largest: i64 = largest.fetch_one(shop.bed.pool()).await.unwrap();
+        if largest > 3 { Ok(()) } else { Err(largest) }
+    });
+    shared.await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -110,8 +110,9 @@ fn tenant(request: &RequestHead) -> Result<FlowContext, Problem> {
     Ok(FlowContext::new().with(SHOP, &shop)?)
 }
 
-/// Adds in a transaction that other requests may share, and then refuses if the tally is called `closed`.
-struct AddTogether;
+/// Adds in a transaction that other requests may share, and then refuses if the tally is called `closed`. For `unknown`, it
+/// publishes and refuses without any SQL.
+struct AddTogether(Arc<AtomicU32>);
 
 impl Operation for AddTogether {
     const NAME: &'static str = "add-together";
@@ -120,6 +121,11 @@ impl Operation for AddTogether {
     type Body = Amount;
 
     async fn execute(&self, tx: &mut Tx, name: String, body: Amount) -> Result<Reply, Problem> {
+        self.0.fetch_add(1, Ordering::Relaxed);
+        if name == "unknown" {
+            tx.publish(&TallyChanged { change_id: tx.derive_id("change"), amount: 0 })?;
+            return Err(Problem::not_found("no such tally"));
+        }
         let reply = add(tx, &name, body.amount).await?;
         if name == "closed" { Err(Problem::conflict("the tally is closed")) } else { Ok(reply) }
     }
@@ -226,7 +232,7 @@ async fn panic() -> &'static str {
 pub(crate) struct Shop {
     pub(crate) bed: TestBed,
     pub(crate) gate: Arc<Gate>,
-    /// How often [`Stumble`] ran.
+    /// How often [`Stumble`] and [`AddTogether`] ran.
     pub(crate) runs: Arc<AtomicU32>,
     address: SocketAddr,
     http: Client,
@@ -318,7 +324,7 @@ pub(crate) async fn database() -> TestDatabase {
 fn routes(gate: &Arc<Gate>, runs: &Arc<AtomicU32>) -> Router<Mesh> {
     Router::new()
         .route("/tallies/{name}", post(Add).get(read))
-        .route("/together/{name}", post(AddTogether))
+        .route("/together/{name}", post(AddTogether(Arc::clone(runs))))
         .route("/accounts/{name}", post(SignUp))
         .route("/deferred/{name}", post(AddDeferred))
         .route("/slow/{name}", put(AddSlowly(Arc::clone(gate))).merge(post(AddSlowly(Arc::clone(gate)))))

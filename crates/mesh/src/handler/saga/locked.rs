@@ -12,12 +12,15 @@ use super::definition::Saga;
 use super::outline::SagaOutline;
 use super::table::{self, Changes, Row};
 use crate::handler::failure::Failure;
+use crate::handler::tx::Tx;
 use crate::outbox::schedule::changes::spellings;
 
 /// Locked states as JSON, whatever language the steps are in.
 pub(crate) struct LockedRows {
     /// By their stored keys.
     entries: BTreeMap<String, Entry>,
+    /// The keys of the rows that exist only for their locks.
+    created: Vec<String>,
     /// The stored key of each UUID that a step spells differently.
     respelled: HashMap<String, String>,
     /// See [`Changes::found`].
@@ -57,9 +60,10 @@ impl LockedRows {
         let rows = table::lock(db, saga, keys).await?;
         let differing = keys.iter().zip(&rows).filter(|(key, row)| **key != row.key);
         let respelled = differing.map(|(key, row)| (key.clone(), row.key.clone())).collect();
+        let created = rows.iter().filter(|row| row.state.is_none()).map(|row| row.key.clone()).collect();
         let entries =
             rows.into_iter().map(|row| (row.key.clone(), Entry { row, has_ended: false, flow: None })).collect();
-        Ok(Self { entries, respelled, found: Vec::new(), ended: Vec::new(), spared: Vec::new() })
+        Ok(Self { entries, created, respelled, found: Vec::new(), ended: Vec::new(), spared: Vec::new() })
     }
 
     fn stored_key<'a>(&'a self, key: &'a str) -> &'a str {
@@ -150,8 +154,23 @@ impl<S: Saga> Locked<S> {
         self.rows.put(key, event, new)
     }
 
-    pub(super) async fn save(self, db: &mut PgConnection, subscriber: &'static str) -> sqlx::Result<()> {
-        self.rows.save(db, &SagaOutline::of::<S>(), subscriber).await
+    /// Saves the states if the steps have succeeded, and passes their result on.
+    ///
+    /// After a failure it undoes [`Locked::load`] if no other SQL has followed, so that the steps can leave a shared transaction.
+    pub(super) async fn finish<T>(
+        self,
+        tx: &mut Tx,
+        subscriber: &'static str,
+        result: Result<T, Failure>,
+    ) -> Result<T, Failure> {
+        if result.is_ok() {
+            self.rows.save(tx.connection().await?, &SagaOutline::of::<S>(), subscriber).await?;
+        } else if tx.has_single_use() {
+            let created: Vec<&str> = self.rows.created.iter().map(String::as_str).collect();
+            table::remove(tx.connection().await?, S::NAME, &created).await?;
+            tx.forget_uses();
+        }
+        result
     }
 }
 

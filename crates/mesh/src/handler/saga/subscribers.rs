@@ -23,25 +23,28 @@ impl<T: PureStep> BatchSubscriber for StepSubscriber<T> {
     async fn handle(&self, tx: &mut Tx, batch: &[Received<T::Event>]) -> Result<Vec<Handled>, Failure> {
         let keys: Vec<String> = batch.iter().map(|received| T::key(&received.event)).collect();
         let mut locked = Locked::load(tx.connection().await?, &keys).await?;
-        let mut handled = Vec::with_capacity(batch.len());
-        let is_shared = tx.cause().is_none();
-        for (received, key) in batch.iter().zip(&keys) {
-            if is_shared {
-                tx.react_to(&received.metadata);
+        let steps = async {
+            let mut handled = Vec::with_capacity(batch.len());
+            let is_shared = tx.cause().is_none();
+            for (received, key) in batch.iter().zip(&keys) {
+                if is_shared {
+                    tx.react_to(&received.metadata);
+                }
+                let mut state = locked.take(key)?;
+                let mut effects = Effects::new(tx.derive_id("saga"));
+                T::run(&mut state, &mut effects, received).map_err(|failure| locked.noted(key, failure))?;
+                let is_changed = locked.put(key, &received.metadata, &state)?;
+                effects.apply(tx).await?;
+                handled.push(match effects.compensation {
+                    Some(action) => Handled::Compensated(action),
+                    None if is_changed || !effects.list.is_empty() => Handled::Effect,
+                    None => Handled::NoEffect("state_unchanged"),
+                });
             }
-            let mut state = locked.take(key)?;
-            let mut effects = Effects::new(tx.derive_id("saga"));
-            T::run(&mut state, &mut effects, received).map_err(|failure| locked.noted(key, failure))?;
-            let is_changed = locked.put(key, &received.metadata, &state)?;
-            effects.apply(tx).await?;
-            handled.push(match effects.compensation {
-                Some(action) => Handled::Compensated(action),
-                None if is_changed || !effects.list.is_empty() => Handled::Effect,
-                None => Handled::NoEffect("state_unchanged"),
-            });
-        }
-        locked.save(tx.connection().await?, T::NAME).await?;
-        Ok(handled)
+            Ok(handled)
+        };
+        let handled = steps.await;
+        locked.finish(tx, T::NAME, handled).await
     }
 }
 
@@ -53,10 +56,13 @@ impl<T: TxStep> Subscriber for StepSubscriber<T> {
     async fn handle(&self, tx: &mut Tx, received: Received<T::Event>) -> Result<Handled, Failure> {
         let key = T::key(&received.event);
         let mut locked = Locked::load(tx.connection().await?, std::slice::from_ref(&key)).await?;
-        let mut state = locked.take(&key)?;
-        let handled = T::run(&mut state, tx, &received).await.map_err(|failure| locked.noted(&key, failure))?;
-        locked.put(&key, &received.metadata, &state)?;
-        locked.save(tx.connection().await?, T::NAME).await?;
-        Ok(handled)
+        let step = async {
+            let mut state = locked.take(&key)?;
+            let handled = T::run(&mut state, tx, &received).await.map_err(|failure| locked.noted(&key, failure))?;
+            locked.put(&key, &received.metadata, &state)?;
+            Ok(handled)
+        };
+        let handled = step.await;
+        locked.finish(tx, T::NAME, handled).await
     }
 }

@@ -50,6 +50,7 @@ impl Execute<'_, Postgres> for Query {
 impl Tx {
     /// The connection, for the runtime's own statements during a handler. They leave the session alone, and so are not examined.
     pub(crate) async fn connection(&mut self) -> sqlx::Result<&mut PgConnection> {
+        self.count_use();
         self.send_deferred().await?;
         Ok(&mut self.inner)
     }

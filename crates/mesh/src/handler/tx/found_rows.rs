@@ -47,10 +47,9 @@ impl Tx {
             return Ok(None);
         }
         self.send_deferred().await?;
-        match self.context.recorded_tables.get() {
-            Some(tables) => FoundRows::read(&mut *self.inner, tables, input).await,
-            None => Ok(None),
-        }
+        let Some(tables) = self.context.recorded_tables.get() else { return Ok(None) };
+        // This read leaves nothing to roll back, so only its failure keeps a handler from leaving a shared transaction.
+        FoundRows::read(&mut *self.inner, tables, input).await.inspect_err(|_| self.count_use())
     }
 
     /// Stores the rows that the handler has found, and what it has made of them.
@@ -65,10 +64,9 @@ impl Tx {
         let published = format!("[{}]", bodies.collect::<Vec<_>>().join(","));
         if found.is_none() && tables.may_be_selected_by(&published) {
             // The handler has found nothing, and may have inserted a row whose key is only in its events.
-            found = FoundRows::read(&mut *self.inner, tables, "null").await?;
+            found = FoundRows::read(&mut *self.inner, tables, "null").await.inspect_err(|_| self.count_use())?;
         }
         let Some(found) = found else { return Ok(()) };
-        self.send_deferred().await?;
-        found.store(&mut *self.inner, event_id, handler, Some(&published)).await
+        found.store(self.connection().await?, event_id, handler, Some(&published)).await
     }
 }

@@ -96,6 +96,7 @@ impl Tx {
         let ticket = ticket.to_string();
         let insert =
             sqlx::query!("select from mesh.record_silent_request($1::text::jsonb, $2, $3)", ticket, flow, record);
+        self.count_use();
         insert.execute(&mut *self.inner).await.map(drop)
     }
 

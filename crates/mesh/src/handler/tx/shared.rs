@@ -3,6 +3,8 @@
 //! Nothing is reset between them. Instead a handler stays only while it is *plain*: neither its statements nor the schema can change
 //! the session, read the transaction's identity, catch an error or wait for the commit. Otherwise it is interrupted before its
 //! statement is sent, the transaction is rolled back, and the handler runs alone from then on.
+//!
+//! A handler that fails before it has sent any SQL has nothing to roll back. It leaves, and the others go on.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -37,6 +39,10 @@ pub(super) struct Sharing {
     handler: Option<&'static str>,
     /// Statements that handlers have sent. They are plain, and rely on a plain schema.
     admitted: Vec<SqlStr>,
+    /// How often the latest handler has used the connection, or the runtime on its behalf.
+    uses: usize,
+    /// The number of compensations that earlier handlers have counted.
+    compensations_before: usize,
 }
 
 impl Tx {
@@ -47,7 +53,13 @@ impl Tx {
         writes: Writes,
     ) -> sqlx::Result<Self> {
         let session = database.begin(begin::SHARED, context).await?;
-        let sharing = Some(Sharing { begun: Instant::now(), handler: None, admitted: Vec::new() });
+        let sharing = Some(Sharing {
+            begun: Instant::now(),
+            handler: None,
+            admitted: Vec::new(),
+            uses: 0,
+            compensations_before: 0,
+        });
         Ok(Self { sharing, unsent: Unsent::new(writes), ..Self::around(session, database, context, "", Origin::Batch) })
     }
 
@@ -55,6 +67,8 @@ impl Tx {
     pub(crate) fn begin_handler(&mut self, name: &'static str, origin: Origin) -> Interrupt {
         if let Some(sharing) = &mut self.sharing {
             sharing.handler = Some(name);
+            sharing.uses = 0;
+            sharing.compensations_before = self.compensations.len();
         }
         self.emitter = format!("{}/{name}", self.context.name);
         self.origin = origin;
@@ -67,6 +81,32 @@ impl Tx {
     pub(crate) fn end_handler(&mut self) {
         if let Some(sharing) = &mut self.sharing {
             sharing.handler = None;
+        }
+    }
+
+    /// Drops what the latest handler has staged, unless it has sent SQL. Returns whether the transaction can go on without it.
+    pub(crate) fn discard_handler(&mut self) -> bool {
+        let Some(sharing) = self.sharing.as_ref().filter(|sharing| sharing.uses == 0) else { return false };
+        self.compensations.truncate(sharing.compensations_before);
+        self.staged.truncate(self.staged_before);
+        self.interrupt.check().is_ok()
+    }
+
+    pub(super) fn count_use(&mut self) {
+        if let Some(sharing) = &mut self.sharing {
+            sharing.uses += 1;
+        }
+    }
+
+    /// Whether the transaction is shared, and its running handler has used the connection exactly once.
+    pub(crate) fn has_single_use(&self) -> bool {
+        self.sharing.as_ref().is_some_and(|sharing| sharing.uses == 1)
+    }
+
+    /// Notes that the running handler's statements have been undone.
+    pub(crate) fn forget_uses(&mut self) {
+        if let Some(sharing) = &mut self.sharing {
+            sharing.uses = 0;
         }
     }
 
@@ -102,6 +142,7 @@ impl Tx {
 
     /// Lets a handler's statement pass, unless it must not run among others.
     pub(super) async fn admit(&mut self, sql: &SqlStr) -> sqlx::Result<()> {
+        self.count_use();
         let Some(sharing) = self.sharing.as_ref().filter(|sharing| sharing.handler.is_some()) else { return Ok(()) };
         if !sharing.admitted.contains(sql) && self.interrupt.check().is_ok() {
             self.examine(sql).await.inspect_err(|error| self.interrupt.raise_for(error))?;

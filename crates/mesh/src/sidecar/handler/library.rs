@@ -1,6 +1,6 @@
 //! A program that speaks the libraries' protocol, which `docs/internals/library-protocol.md` describes.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -103,6 +103,11 @@ pub trait Program: Send + Sync {
     fn ask<'a>(&'a self, path: &'a str, media_type: &'static str, post: Post)
     -> BoxFuture<'a, Result<Answer, Failure>>;
 
+    /// What a response means for a delivery, if a list's answer has it for one member. `None` has the delivery posted alone.
+    fn failure(&self, _status: u16, _headers: &HashMap<String, String>, _body: &str) -> Option<Failure> {
+        None
+    }
+
     /// Sends a request to the application itself. Returns the status, and the beginning of a failure's text.
     fn request(&self, _: RouteRequest) -> BoxFuture<'_, anyhow::Result<(u16, String)>> {
         Box::pin(async { Err(anyhow!("the program has no routes of its own")) })
@@ -149,6 +154,25 @@ impl Answer {
         let Committed { handler_ms } = serde_json::from_slice(&self.body?).unwrap_or_default();
         // The limit keeps the sums of any answer from overflowing.
         Ok(handler_ms.into_iter().map(|millis| Duration::from_secs_f64(millis.clamp(0.0, 1e9) / 1e3)).collect())
+    }
+
+    /// The failures of the handlers that have left a list, each with its index.
+    pub(crate) fn failures(&self, program: &dyn Program) -> Vec<(usize, Failure)> {
+        #[derive(Deserialize)]
+        struct Committed {
+            failures: Vec<Failed>,
+        }
+        #[derive(Deserialize)]
+        struct Failed {
+            index: usize,
+            status: u16,
+            headers: HashMap<String, String>,
+            body: String,
+        }
+        let committed = self.body.as_ref().ok().and_then(|body| serde_json::from_slice::<Committed>(body).ok());
+        let failure =
+            |Failed { index, status, headers, body }| Some((index, program.failure(status, &headers, &body)?));
+        committed.into_iter().flat_map(|committed| committed.failures).filter_map(failure).collect()
     }
 
     /// Why the program takes no more lists for this subscriber, if it says so.

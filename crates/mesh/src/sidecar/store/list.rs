@@ -56,6 +56,11 @@ async fn claimed_by_program(inbox: &SqlInbox, units: &[Unit], endpoint: &Endpoin
     if let Some(reason) = answer.as_ref().ok().and_then(library::Answer::runs_alone) {
         inbox.context.runs_alone.record(units[0].subscriber.name(), &reason);
     }
+    for (index, failure) in answer.iter().flat_map(|answer| answer.failures(&*endpoint.program)) {
+        if let Some(Unit { subscriber, incoming, .. }) = listed.get(index).map(|claim| &units[claim.unit]) {
+            incoming.batch_failures.insert(subscriber.name(), failure);
+        }
+    }
     match answer.and_then(library::Answer::handler_times) {
         Ok(times) => {
             listed.iter().zip(times).for_each(|(claim, time)| units[claim.unit].incoming.handler_time.add(time));

@@ -1,17 +1,19 @@
-//! Tests deferred writes and derived ids in the shared transaction of a test bed.
+//! Tests deferred writes, derived ids and early failures in the shared transaction of a test bed.
 
 use std::ops::RangeInclusive;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::{Arc, Mutex};
 
+use anyhow::anyhow;
 use sagamesh::testing::TestBed;
-use sagamesh::{BatchSubscriber, Failure, Handled, Received, Subscriber, Tx};
+use sagamesh::{BatchSubscriber, Failure, Handled, Received, Subscriber, Tx, Verdict, saga};
 use sagamesh_testkit::TestDatabase;
+use serde::{Deserialize, Serialize};
 use sqlx::PgPool;
 use sqlx::postgres::PgPoolOptions;
 
 use crate::fixtures::log::Log;
-use crate::probe::{Opened, opened, service};
+use crate::probe::{Answered, Opened, opened, service};
 use crate::world::{PATIENCE, count, database, execute};
 
 /// Defers its statement with the event's number and an array, which has a null element in event 2.
@@ -173,4 +175,70 @@ async fn a_batch_subscriber_that_calls_derive_id_gets_one_event_at_a_time() {
     assert_eq!(count(bed.pool(), "select count(distinct event_id) from effect where event_id = key").await, 6);
     assert_eq!(count(bed.pool(), "select count(*) from effect").await, 6);
     log.assert_lines("it calls `derive_id`", 1);
+}
+
+/// Publishes, and then fails in the events 2 to 4 before it has sent SQL. It notes the number of each run.
+struct FailsEarly(Arc<Mutex<Vec<u32>>>);
+
+impl Subscriber for FailsEarly {
+    type Event = Opened;
+    const NAME: &'static str = "fails-early";
+
+    async fn handle(&self, tx: &mut Tx, received: Received<Opened>) -> Result<Handled, Failure> {
+        let Opened { id, n } = received.event;
+        self.0.lock().unwrap().push(n);
+        tx.publish(&Answered { id, n })?;
+        match n {
+            2 => return Err(Failure::Reject(anyhow!("no such address"))),
+            3 => return Err(anyhow!("not yet").into()),
+            4 => panic!("as scripted"),
+            _ => {}
+        }
+        tx.defer("insert into effect (event_id, key, n) values ($1, $1, 0)").bind(id).await?;
+        Ok(Handled::Effect)
+    }
+}
+
+#[derive(Default, Serialize, Deserialize)]
+struct Picky {
+    steps: u32,
+}
+
+#[saga("picky")]
+impl Picky {
+    #[step]
+    async fn counted(&mut self, tx: &mut Tx, received: &Received<Opened>) -> Result<Handled, Failure> {
+        self.steps += 1;
+        if received.event.n == 5 {
+            return Err(Failure::Reject(anyhow!("no such order")));
+        }
+        sqlx::query("select 1").execute(tx).await?;
+        Ok(Handled::Effect)
+    }
+}
+
+#[tokio::test]
+async fn a_handler_that_fails_before_its_first_statement_leaves_its_batch() {
+    let database = database().await;
+    let runs = Arc::default();
+    let service = service().subscribe(FailsEarly(Arc::clone(&runs))).saga::<Picky>();
+    let bed = TestBed::new(service, database.pool().clone());
+    let events: Vec<Opened> = (1..=6).map(|n| opened(n.into(), n)).collect();
+    let verdicts = bed.deliver_batch(&events).await.unwrap();
+
+    let failed = |is_step: bool| -> Vec<(u32, bool)> {
+        let verdicts = verdicts.iter().flatten().filter(|(name, _)| (*name != FailsEarly::NAME) == is_step);
+        let failures = (1..).zip(verdicts).filter(|(_, (_, verdict))| *verdict != Verdict::Handled);
+        failures.map(|(n, (_, verdict))| (n, matches!(verdict, Verdict::Dead(_)))).collect()
+    };
+    assert_eq!((failed(false), failed(true)), (vec![(2, true), (3, false), (4, false)], vec![(5, true)]));
+    assert_eq!(*runs.lock().unwrap(), [1, 2, 3, 4, 5, 6], "nothing runs again");
+    for (expected, query) in [
+        (3, "select count(*) from mesh.outbox where event_type like '%answered%'"),
+        (3, "select count(*) from effect"),
+        (5, "select count(*) from mesh.saga_state"),
+        (8, "select count(*) from mesh.inbox group by xmin::text order by 1 desc limit 1"),
+    ] {
+        assert_eq!(count(bed.pool(), query).await, expected, "{query}");
+    }
 }

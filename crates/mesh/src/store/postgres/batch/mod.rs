@@ -1,13 +1,16 @@
 //! Runs many deliveries in one transaction: one claim, the handlers in sequence, one insert of their events, one commit.
 //!
-//! This is a fast path for first deliveries, and never decides on a failure. When a handler fails or is not plain, the transaction is
-//! rolled back, and the others run again without it. Its delivery uses no attempt and is delivered alone, which determines its outcome.
+//! This is a fast path for first deliveries. A handler that fails before it has sent any SQL leaves the batch with its failure. When
+//! one fails later or is not plain, the transaction is rolled back, and the others run again without it. Its delivery then uses no
+//! attempt and is delivered alone, which determines its outcome.
 
 pub(crate) mod parts;
 mod reruns;
 
+use std::panic::AssertUnwindSafe;
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use tokio::time::Instant;
 use tracing::Instrument;
 
@@ -15,13 +18,14 @@ use super::SqlInbox;
 use super::claims::{self, Claimant};
 use crate::base::failpoints;
 use crate::base::patience::HandlerTimeout;
+use crate::delivery::execution::panic_error;
 use crate::delivery::{BatchError, Unit, Verdict};
 use crate::handler::failure::Failure;
 use crate::handler::kind::HandlerKind;
 use crate::handler::subscriber::Handled;
 use crate::handler::tx::{Interruption, Origin, Tx, Writes};
 use crate::outbox::flows;
-use crate::postgres::errors::is_outage;
+use crate::postgres::errors::{database_error, is_outage};
 use crate::postgres::watchdog::{HANDLER_MAX, Watchdog};
 use parts::{Handler, Part};
 
@@ -134,12 +138,26 @@ async fn run_all(
         }
         progress.running.clone_from(&part.units);
         let part_begun = Instant::now();
-        let handled = watchdog.wait_for(run(tx, part, units)).await.ok_or(Broken::TimedOut(HANDLER_MAX))??;
+        let running = AssertUnwindSafe(run(tx, part, units)).catch_unwind();
+        let ended = watchdog.wait_for(running).await.ok_or(Broken::TimedOut(HANDLER_MAX))?;
         charge(progress.running.iter().map(|&index| &units[index]), part_begun);
-        for (&index, handled) in progress.running.iter().zip(handled) {
-            all[index] = Some(handled);
+        match ended.unwrap_or_else(|panic| Err(Broken::Failed(Failure::Retry(panic_error(&*panic))))) {
+            Ok(handled) => {
+                for (&index, handled) in progress.running.iter().zip(handled) {
+                    all[index] = Some(handled);
+                }
+                progress.succeeded.append(&mut progress.running);
+            }
+            Err(Broken::Failed(failure)) if tx.discard_handler() => {
+                // The failure of a call with several events does not show whose it is. That of another database may be an outage.
+                if let ([index], None) = (&progress.running[..], database_error(failure.error())) {
+                    let Unit { subscriber, incoming, .. } = &units[*index];
+                    incoming.batch_failures.insert(subscriber.name(), failure);
+                }
+                progress.running.clear();
+            }
+            Err(broken) => return Err(broken),
         }
-        progress.succeeded.append(&mut progress.running);
     }
     let handlers_ended = Instant::now();
     watchdog.wait_for(tx.send_deferred()).await.ok_or(Broken::TimedOut(HANDLER_MAX))??;
@@ -153,7 +171,7 @@ fn charge<'a>(units: impl ExactSizeIterator<Item = &'a Unit>, begun: Instant) {
     units.for_each(|unit| unit.incoming.handler_time.add(each));
 }
 
-/// Runs one part. After an error, the transaction has to be rolled back.
+/// Runs one part. After an error, [discard](Tx::discard_handler) it or roll the transaction back.
 pub(crate) async fn run(tx: &mut Tx, part: Part, units: &[Unit]) -> Result<Vec<Handled>, Broken> {
     let Some(first) = part.units.first().map(|&index| &units[index]) else { return Ok(Vec::new()) };
     let origin = match part.units[..] {

@@ -46,8 +46,12 @@ pub(crate) async fn transaction(inbox: &SqlInbox, units: &[Unit]) -> Result<Vec<
                 tracing::debug!(error = %broken, "a shared transaction is rolled back");
                 broken_count += 1;
                 groups.extend(group.reruns(&broken, &progress));
+                let stays = |Unit { subscriber, incoming, .. }: &Unit| {
+                    !inbox.context.runs_alone.contains(subscriber.name())
+                        && !incoming.batch_failures.contains(subscriber.name())
+                };
                 for group in &mut groups {
-                    group.places.retain(|&place| !inbox.context.runs_alone.contains(units[place].subscriber.name()));
+                    group.places.retain(|&place| stays(&units[place]));
                 }
                 groups.retain(|group| group.places.len() > 1);
             }
