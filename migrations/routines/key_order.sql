@@ -38,6 +38,16 @@ begin
 end
 $$;
 
+-- A subscriber's first dead letter or parked delivery of a key. If that is overtaken, the key's order is already lost for this
+-- subscriber, so none of its deliveries holds up another subscriber. PostgreSQL inlines this function.
+create or replace function mesh.first_waiting(subscriber text, key text)
+returns table (id bigint, event_id uuid, stream_sequence bigint, is_overtaken boolean) language sql stable as $$
+    select d.id, d.event_id, d.stream_sequence, d.overtaken_by is not null or d.reason = 'overtaken'
+    from mesh.dead_letter d
+    where d.subscriber = first_waiting.subscriber and d.partition_key = key and d.state <> 'discarded'
+    order by d.stream_sequence, d.id limit 1
+$$;
+
 -- The first dead letter of another subscriber that a delivery has to wait for, if both subscribers keep the key's order.
 -- `stream_sequence` is null for a new delivery, which comes after all that are stored. Deliveries of one event never wait for
 -- each other.
@@ -53,10 +63,8 @@ begin
         return query
         select head.id, head.event_id, other.name
         from mesh.subscriber other
-        cross join lateral (select d.id, d.event_id, d.stream_sequence from mesh.dead_letter d
-                            where d.subscriber = other.name and d.partition_key = key and d.state <> 'discarded'
-                            order by d.stream_sequence, d.id limit 1) head
-        where other.keeps_key_order and other.name <> subscriber
+        cross join lateral mesh.first_waiting(other.name, key) head
+        where other.keeps_key_order and other.name <> subscriber and not head.is_overtaken
           and head.event_id <> event_id and (head.stream_sequence < stream_sequence) is not false
           and not exists (select from mesh.held_event h where h.letter_event_id = event_id and h.subscriber = subscriber)
         order by head.stream_sequence, head.id
@@ -87,8 +95,8 @@ begin
 end
 $$;
 
--- Marks the earlier dead letters of a key that a delivery does not wait for, because their subscribers are out of the key's order. If such
--- a subscriber was only absent, they wait for a person when it is back. `stream_sequence` is null for a new delivery.
+-- Marks the earlier dead letters of a key that a delivery does not wait for, because their subscribers are out of the key's order or
+-- already overtaken. Unless such a subscriber has opted out, they then wait for a person. `stream_sequence` is null for a new delivery.
 create or replace function mesh.overtake(subscriber text, key text, event_id uuid, stream_sequence bigint) returns void language plpgsql
 set search_path = pg_catalog, pg_temp set enable_seqscan = off set enable_bitmapscan = off set jit = off
 set plan_cache_mode = force_generic_plan as $$
@@ -99,17 +107,18 @@ declare
 begin
     for other in
         select s.name from mesh.subscriber s
-        where not s.keeps_key_order and s.name <> '' and strpos(s.name, '@') = 0
+        where s.name not in ('', subscriber) and strpos(s.name, '@') = 0
+          and (not s.keeps_key_order or (select head.is_overtaken from mesh.first_waiting(s.name, key) head))
           and exists (select from mesh.subscriber own where own.name = subscriber and own.keeps_key_order)
     loop
         for letter in
-            select d.id, d.overtaken_by from mesh.dead_letter d
+            select d.id, d.overtaken_by, d.reason from mesh.dead_letter d
             where d.subscriber = other and d.partition_key = key and d.state <> 'discarded' and d.reason <> 'diverged'
               and d.stream_sequence < coalesce(stream_sequence, 9223372036854775807) and d.event_id <> event_id
             order by d.stream_sequence desc, d.id desc
         loop
             -- The ones before it were marked with it, so a long backlog is not read again.
-            exit when letter.overtaken_by is not null;
+            exit when letter.overtaken_by is not null or letter.reason = 'overtaken';
             -- A subscriber that has opted out may be running it, and must hold up nobody.
             update mesh.dead_letter d set overtaken_by = event_id
             where d.id = (select l.id from mesh.dead_letter l where l.id = letter.id for update skip locked);

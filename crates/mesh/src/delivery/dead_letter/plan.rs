@@ -23,6 +23,8 @@ pub(crate) struct Known {
     pub(crate) settled: bool,
     /// Its subscriber keeps a key's order together with others.
     pub(crate) keeps_key_order: bool,
+    /// Another subscriber has handled a later event than this subscriber's first dead letter of the key.
+    pub(crate) is_overtaken: bool,
 }
 
 /// The dead letters to act on, with counts of those added and excluded.
@@ -54,7 +56,18 @@ impl Known {
     /// The subscriber and key within which order is preserved. Deliveries of a held key are ordered across subscribers, as
     /// are those of subscribers that keep a key's order together.
     fn queue(&self) -> (&str, &str) {
-        (if self.reason == DIVERGED || self.keeps_key_order { "" } else { &self.subscriber }, &self.key)
+        let is_shared = self.reason == DIVERGED || self.keeps_key_order && !self.is_overtaken;
+        (if is_shared { "" } else { &self.subscriber }, &self.key)
+    }
+
+    /// Whether it joins the redrive of an earlier dead letter. Left to itself, each delivery that was parked while its
+    /// subscriber was absent would become another overtaken dead letter.
+    fn follows_redrive(&self) -> bool {
+        match self.reason.as_str() {
+            "behind" | DIVERGED => true,
+            "retrying" => self.keeps_key_order && self.is_overtaken,
+            _ => false,
+        }
     }
 }
 
@@ -96,8 +109,7 @@ impl Plan {
             let key = row.queue();
             let walk = walks.entry(key).or_default();
             let is_before = !row.is_discarded() && last_picked.get(&key).is_some_and(|last| index < *last);
-            let is_behind =
-                !row.is_discarded() && ["behind", DIVERGED].contains(&row.reason.as_str()) && walk.is_touched;
+            let is_behind = !row.is_discarded() && row.follows_redrive() && walk.is_touched;
             walk.is_touched |= row.picked;
             if row.picked || is_before || is_behind {
                 plan.include_or_count(row, walk, subscribers);
@@ -152,6 +164,7 @@ mod tests {
             picked: false,
             settled: false,
             keeps_key_order: false,
+            is_overtaken: false,
         }
     }
 

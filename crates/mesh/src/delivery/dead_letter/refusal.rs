@@ -43,7 +43,7 @@ impl Refusal {
             Self::Parked(reason, detail) => ("parked", reason.code(), detail.clone(), None),
             Self::Overtaken(later) => {
                 let detail = format!(
-                    "the later event {later} of its key was handled while no replica had this subscriber; \
+                    "the later event {later} of its key was handled first, because this subscriber had been absent; \
                      redrive it if its effect is still wanted, or else discard it"
                 );
                 ("dead", DeadReason::Overtaken.code(), detail, None)
@@ -51,6 +51,10 @@ impl Refusal {
             // It stays listed as diverged for as long as its key is held.
             Self::Failed(failure) if reason_before == DIVERGED || is_diverged(failure.error()) => {
                 ("dead", DIVERGED, failure.to_string(), None)
+            }
+            // Under any other reason it would block the other subscribers again.
+            Self::Failed(failure) if reason_before == DeadReason::Overtaken.code() => {
+                ("dead", DeadReason::Overtaken.code(), failure.to_string(), None)
             }
             Self::Failed(Failure::Reject(error)) => ("dead", DeadReason::Rejected.code(), text_of(error), None),
             Self::Failed(failure) => match auto_retried(reason_before) {

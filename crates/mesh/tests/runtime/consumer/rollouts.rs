@@ -110,9 +110,23 @@ async fn a_subscriber_has_its_place_in_the_order_while_it_is_awaited_or_a_replic
     let operator = Operator::of(&world).await;
     operator.until_reasons(&["overtaken", "overtaken"]).await;
     assert_eq!(handled(&world, 2, &["cancel"]).await, [0; 0]);
-    operator.redrive(json!({}), 1).await;
-    expect(&world, 1, &["cancel"], [2, 4]).await;
+
+    // An overtaken dead letter blocks only its own subscriber, also after a redrive that fails.
+    publish(&world, 1, (6, 7)).await;
+    expect(&world, 1, &["confirm"], [1, 3, 5, 7]).await;
+    ledger::add_fault(&world, "cancel", 4, true).await;
+    operator.redrive(json!({ "reason": "overtaken" }), 1).await;
     expect(&world, 2, &["cancel"], [2]).await;
+    publish(&world, 1, (8, 9)).await;
+    expect(&world, 1, &["confirm"], [1, 3, 5, 7, 9]).await;
+    ledger::remove_faults(&world).await;
+    assert_eq!(handled(&world, 1, &["cancel"]).await, [2]);
+
+    // The events that were passed meanwhile need a redrive too, and one redrive takes them all.
+    operator.discard(json!({ "reason": "overtaken" }), 2).await;
+    operator.until_reasons(&["behind", "overtaken"]).await;
+    operator.redrive(json!({ "reason": "overtaken" }), 3).await;
+    expect(&world, 1, &["cancel"], [2, 6, 8]).await;
     new.stop().await.unwrap();
 }
 

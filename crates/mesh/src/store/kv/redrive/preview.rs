@@ -72,6 +72,7 @@ impl KvRedriver {
                 picked: is_picked(letter),
                 settled: entry.is_some_and(|entry| entry.state == State::Settled),
                 keeps_key_order: false,
+                is_overtaken: false,
             }
         };
         Ok(letters.iter().map(known).collect())

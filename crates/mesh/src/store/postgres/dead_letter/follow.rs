@@ -150,7 +150,8 @@ async fn followers(pool: &PgPool, backlog: &str, key: &str) -> sqlx::Result<Vec<
                from (select $1 as name
                      union
                      select other.name from mesh.subscriber own, mesh.subscriber other
-                     where own.name = $1 and own.keeps_key_order and other.keeps_key_order) backlog
+                     where own.name = $1 and own.keeps_key_order and other.keeps_key_order
+                       and not exists (select from mesh.first_waiting(other.name, $2) where is_overtaken)) backlog
                cross join lateral (select * from mesh.dead_letter
                                    where subscriber = backlog.name and partition_key = $2 and state <> 'discarded'
                                    order by stream_sequence, id limit $3) l

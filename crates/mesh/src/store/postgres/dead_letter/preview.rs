@@ -63,7 +63,8 @@ pub(crate) async fn known(pool: &PgPool, filter: &Filter) -> sqlx::Result<Vec<Kn
         select d.id, d.subscriber, d.partition_key as key, d.state, d.reason, d.attempts,
                p.id is not null as "picked!",
                i.event_id is not null and i.no_effect is distinct from 'dead_letter' as "settled!",
-               d.subscriber in (select name from mesh.subscriber where keeps_key_order) as "keeps_key_order!"
+               d.subscriber in (select name from mesh.subscriber where keeps_key_order) as "keeps_key_order!",
+               exists (select from mesh.first_waiting(d.subscriber, d.partition_key) where is_overtaken) as "is_overtaken!"
         from keys k
         join mesh.dead_letter d on d.subscriber = k.subscriber and d.partition_key = k.partition_key
         left join picked p on p.id = d.id

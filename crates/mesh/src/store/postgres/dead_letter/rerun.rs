@@ -3,7 +3,7 @@
 use super::claim::Letter;
 use super::record::{Begun, LoadedLetter};
 use super::redrive::Redriver;
-use crate::delivery::dead_letter::refusal::{Failed, Refusal};
+use crate::delivery::dead_letter::refusal::{AUTO_RETRIED, Failed, Refusal};
 use crate::delivery::{ParkReason, Verdict};
 use crate::handler::failure::Postponed;
 use crate::store::postgres::SqlInbox;
@@ -38,7 +38,9 @@ impl Redriver {
             attempt: loaded.attempts.unsigned_abs(),
             job: letter.item.map(|item| item.operation_id),
         };
-        if let Some(later) = loaded.overtaken_by {
+        // The redrive of an overtaken dead letter covers the deliveries that are parked behind it.
+        let is_accepted = letter.item.is_some() && AUTO_RETRIED.contains(&loaded.reason.as_str());
+        if let Some(later) = loaded.overtaken_by.filter(|_| !is_accepted) {
             match self.engine.delivery.order_setting.includes(subscriber.name()) {
                 Some(true) => return self.engine.refuse(&run, Refusal::Overtaken(later)).await,
                 // It has opted out of the order.
