@@ -89,7 +89,7 @@ begin
     get diagnostics cancelled = row_count;
     if cancelled = 0 and exists (select from mesh.declaration where paused_until is null or paused_until < now())
        and not exists (select from mesh.declared_event e where starts_with(e.event_type, name || '.')) then
-        raise exception 'mesh.cancel_scheduled: % is not declared: correct it; subscribers.toml declares %', name,
+        raise exception 'mesh.cancel_scheduled: % is not declared: correct it; the service declares %', name,
             (select coalesce(string_agg(e.event_type, ', ' order by e.event_type), 'no event') from mesh.declared_event e)
             using errcode = 'invalid_parameter_value';
     end if;

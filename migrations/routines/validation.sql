@@ -146,11 +146,13 @@ begin
         return null;
     elsif declared.event_type is null then
         return case when emitter is not null then format(
-            '%s is not declared: correct it, or add it to [publishers] in subscribers.toml, which declares %s', event_type,
+            '%s is not declared by the service, which declares %s: correct it, or add it to [publishers] in subscribers.toml, '
+            'or in Rust to a Service::publisher', event_type,
             (select coalesce(string_agg(e.event_type, ', ' order by e.event_type), 'no event') from mesh.declared_event e)) end;
     elsif emitter <> 'sql' and emitter <> all (declared.emitters) then
-        return format('the emitter %s does not declare %s: pass %s, or add it to [publishers] in subscribers.toml',
-                      emitter, event_type, array_to_string(declared.emitters, ' or '));
+        return format('the emitter %s does not declare %s: pass %s, or add it to [publishers] in subscribers.toml, '
+                      'or in Rust to a Service::publisher',
+                      emitter, event_type, coalesce(nullif(array_to_string(declared.emitters, ' or '), ''), 'no emitter'));
     elsif declared.schema is null then
         return null;
     end if;

@@ -118,6 +118,8 @@ fn an_erased_value_is_in_no_store_and_nothing_brings_it_back() -> Result<()> {
         let order = shop.stranger();
         let body = json!({ "reason": [ann] }).to_string();
         shop.store(&Forged::event(order, "orders", "order_cancelled", 1, order, &body), "unreadable").await?;
+        // The shop declares no event with such a key, so its checks are switched off.
+        shop.servers().execute(Service::Orders, "delete from mesh.declaration".to_owned()).await?;
         let publish =
             format!("select mesh.publish('orders.reminded.v1', 'member-{ann}', '{{\"to\": \"{ann}\"}}'::json)");
         shop.servers().execute(Service::Orders, publish).await?;

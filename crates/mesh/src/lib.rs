@@ -178,6 +178,7 @@ pub mod remote {
     pub use crate::handler::failure::Thrown;
     pub use crate::handler::kind::{HandlerKind, Mode};
     pub use crate::handler::options::Options;
+    pub use crate::postgres::declaring::DeclaredEvent;
     pub use crate::sidecar::handler::health::{Condition, HealthCheck, ProgramHealth};
     #[cfg(feature = "cron")]
     pub use crate::sidecar::handler::library::RemoteCron;

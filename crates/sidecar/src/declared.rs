@@ -1,7 +1,5 @@
 //! Holds a program to its declarations: the events of a reply here, and those of `mesh.publish` in the database.
 
-mod constraints;
-
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
@@ -10,9 +8,9 @@ use anyhow::{anyhow, bail};
 use cli_base::json::read_json;
 use cli_base::output::say;
 use futures_util::future::BoxFuture;
-use sagamesh::remote::{BodySchema, Post, ProgramHealth, RemoteOffer, ReplyEvent, Transport};
+use sagamesh::remote::{BodySchema, DeclaredEvent, Post, ProgramHealth, RemoteOffer, ReplyEvent, Transport};
+use serde_json::Value;
 use serde_json::value::RawValue;
-use serde_json::{Value, json};
 
 use crate::subscribers::{Offered, Subscribers, schema_path};
 
@@ -26,7 +24,7 @@ struct Schema {
 }
 
 /// Returns the schemas, and the rows of `mesh.declared_event`. `file` is where the declarations come from, if from a file.
-pub(crate) fn read(declared: &Subscribers, file: Option<&str>) -> anyhow::Result<(Schemas, Value)> {
+pub(crate) fn read(declared: &Subscribers, file: Option<&str>) -> anyhow::Result<(Schemas, Vec<DeclaredEvent>)> {
     let mut rows = Vec::new();
     let mut validators = BTreeMap::new();
     for (event_type, emitters) in declared.emitters() {
@@ -42,10 +40,9 @@ pub(crate) fn read(declared: &Subscribers, file: Option<&str>) -> anyhow::Result
         } else {
             say(format_args!("warning: the bodies of {event_type} are not checked: deploy what `meshctl sync` writes"));
         }
-        let schema = schema.as_ref().map(constraints::of);
-        rows.push(json!({ "event_type": event_type.to_string(), "emitters": emitters, "schema": schema }));
+        rows.push(DeclaredEvent::new(event_type, &emitters, schema.as_ref()));
     }
-    Ok((Schemas(Arc::new(validators)), rows.into()))
+    Ok((Schemas(Arc::new(validators)), rows))
 }
 
 impl Schemas {

@@ -5,9 +5,10 @@ use std::sync::Arc;
 
 use cli_base::outcome::Failure;
 use reqwest::Url;
-use sagamesh::remote::{HandlerKind, Library, Mode, ProgramHealth, RemoteOffer, RemoteSubscriber, Transport};
+use sagamesh::remote::{
+    DeclaredEvent, HandlerKind, Library, Mode, ProgramHealth, RemoteOffer, RemoteSubscriber, Transport,
+};
 use sagamesh::{Policy, Table};
-use serde_json::Value;
 
 use crate::declared::{self, Checked, Schemas};
 use crate::hints::Hints;
@@ -26,7 +27,7 @@ pub(crate) struct Sidecar {
     /// Those that no library serves. `None` without declarations, so that the program consumes for itself.
     pub(crate) subscribers: Option<Vec<RemoteSubscriber>>,
     /// The rows of `mesh.declared_event`.
-    pub(crate) events: Option<Value>,
+    pub(crate) events: Option<Vec<DeclaredEvent>>,
     pub(crate) library: Option<Library>,
     pub(crate) tables: Vec<Table>,
     pub(crate) offers: Vec<RemoteOffer>,

@@ -18,7 +18,7 @@ use super::links::Links;
 use super::ops::Ops;
 use super::pending::{LatestPoll, Pending};
 use super::recorded_tables::RecordedTables;
-use super::undeclared::Undeclared;
+use super::undeclared::UndeclaredPublishers;
 
 /// The grace period for operations on connections to a server that is gone or was replaced.
 pub(crate) const GRACE: Duration = Duration::from_secs(10);
@@ -54,7 +54,7 @@ pub struct ServiceContext {
     pub(crate) recorded_tables: OnceLock<RecordedTables>,
     /// Set for a service with a database, before it publishes.
     pub(crate) contracts: OnceLock<DeclaredContracts>,
-    pub(crate) undeclared: Undeclared,
+    pub(crate) undeclared_publishers: UndeclaredPublishers,
     pub(crate) runs_alone: RunsAlone,
     /// Whether handlers' statements may share transactions in this database, as of the last check.
     pub(crate) is_database_plain: AtomicBool,
@@ -90,7 +90,7 @@ impl ServiceContext {
             simulated_time: SimulatedTime::default(),
             recorded_tables: OnceLock::new(),
             contracts: OnceLock::new(),
-            undeclared: Undeclared::default(),
+            undeclared_publishers: UndeclaredPublishers::default(),
             runs_alone: RunsAlone::default(),
             is_database_plain: AtomicBool::new(false),
             awaits_program: AtomicBool::new(false),

@@ -24,8 +24,10 @@ pub(crate) struct Pending {
     pub(crate) has_retry: bool,
     /// Whether any delivery is dead or parked, or any outbox row is dead.
     pub(crate) has_failure: bool,
-    /// The cron schedules that are not due within a second, with their next runs.
+    /// The cron schedules that have nothing to do within a second, with their next runs.
     pub(crate) later_runs: Vec<(String, OffsetDateTime)>,
+    /// The cron schedules that are not [marked as undeclared](crate::maintenance::cron).
+    pub(crate) unmarked_crons: Vec<String>,
 }
 
 /// The latest result, if it is recent.

@@ -1,5 +1,6 @@
 //! Periodic background work: clean-up, gauges and health checks.
 
+pub(crate) mod cron;
 pub(crate) mod full_pool;
 pub(crate) mod janitor;
 pub(crate) mod kv_upkeep;

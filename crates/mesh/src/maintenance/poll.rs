@@ -63,8 +63,9 @@ async fn poll(sessions: &Sessions, last_change: &mut Option<(i64, Instant)>) -> 
                exists (select from mesh.dead_letter where reason in ('behind', 'retrying') and state = 'parked') as "has_retry!",
                exists (select from mesh.dead_letter where state in ('parked', 'dead'))
                    or exists (select from mesh.outbox_dead) as "has_failure!",
-               coalesce(array_agg(name), '{}') as "crons!", coalesce(array_agg(next_at), '{}') as "next_runs!"
-        from mesh.cron where next_at > now() + interval '1 second'
+               coalesce(array_agg(name), '{}') as "crons!", coalesce(array_agg(next_at), '{}') as "next_runs!",
+               array(select name from mesh.cron where undeclared_at is null) as "unmarked_crons!"
+        from mesh.cron where next_at > now() + interval '1 second' and undeclared_at is null and deliveries is null
         "#
     );
     let row = sessions.run(async |db| select.fetch_one(db).await).await?;
@@ -81,5 +82,6 @@ async fn poll(sessions: &Sessions, last_change: &mut Option<(i64, Instant)>) -> 
         has_retry: row.has_retry,
         has_failure: row.has_failure,
         later_runs: row.crons.into_iter().zip(row.next_runs).collect(),
+        unmarked_crons: row.unmarked_crons,
     })
 }

@@ -1,9 +1,12 @@
-//! The step of a sidecar's start that stores its declarations. The sidecar is not ready, and delivers nothing, before it ends.
+//! The step of a start that stores the service's declarations. It is not ready, and delivers nothing, before this ends.
+
+mod constraints;
 
 use std::time::Duration;
 
-use serde_json::Value;
-use sqlx::{ConnectOptions, Connection};
+use envelope::EventType;
+use serde_json::{Value, json};
+use sqlx::{ConnectOptions, Connection, PgConnection};
 
 use super::errors::{database_error, is_forbidden};
 use super::pools::retry_during_outage;
@@ -19,8 +22,26 @@ const BEGIN: &str = "begin isolation level read committed; set local lock_timeou
 
 const RETRY_EVERY: Duration = Duration::from_secs(1);
 
-/// A list of rows of `mesh.declared_event`. With `None`, the program may publish anything.
-pub(crate) struct DeclaredEvents(pub(crate) Option<Value>);
+/// A row of `mesh.declared_event`.
+#[derive(Debug, Clone, serde::Serialize)]
+pub struct DeclaredEvent {
+    event_type: String,
+    emitters: Vec<String>,
+    schema: Option<Value>,
+}
+
+impl DeclaredEvent {
+    /// One major version of an event. Without a JSON Schema, its bodies are not checked.
+    #[must_use]
+    pub fn new(event_type: &EventType, emitters: &[&str], schema: Option<&Value>) -> Self {
+        let emitters = emitters.iter().map(ToString::to_string).collect();
+        Self { event_type: event_type.to_string(), emitters, schema: schema.map(constraints::of) }
+    }
+}
+
+/// With `None`, the service may publish anything.
+#[derive(Clone)]
+pub(crate) struct DeclaredEvents(pub(crate) Option<Vec<DeclaredEvent>>);
 
 impl DeclaredEvents {
     /// Tries until they are stored. Only a role that may not store them goes on without, since it may predate their tables.
@@ -43,8 +64,12 @@ impl DeclaredEvents {
     async fn try_to_store(&self, url: &DatabaseUrl, context: &ServiceContext) -> anyhow::Result<()> {
         let mut connection = url.plain_options(&format!("{} declare", context.name)).connect().await?;
         let mut transaction = connection.begin_with(BEGIN).await?;
-        declared::record(&mut transaction, self.0.as_ref()).await?;
+        self.record(&mut transaction).await?;
         transaction.commit().await?;
         Ok(connection.close().await?)
+    }
+
+    pub(crate) async fn record(&self, connection: &mut PgConnection) -> sqlx::Result<()> {
+        declared::record(connection, self.0.as_ref().map(|events| json!(events)).as_ref()).await
     }
 }

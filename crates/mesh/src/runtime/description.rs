@@ -1,7 +1,5 @@
 //! Builds the output of `<service> describe`, from which `meshctl sync` derives a project's files.
 
-use std::collections::HashSet;
-
 use sagamesh_contracts::catalogue::Action;
 use sagamesh_contracts::description::{ServiceDescription, StateDescription, SubscriberDescription};
 use sagamesh_contracts::{Flow, Offer, Publishes, Roles};
@@ -71,11 +69,6 @@ pub(crate) fn offers<Context>(registry: &Registry<Context>, declared: &Declarati
     offers.sort_by(|a, b| a.event_type.cmp(&b.event_type));
     offers.dedup_by(|a, b| a.event_type == b.event_type);
     offers
-}
-
-/// The names of the events that the service has declared, as `<domain>.<event>`.
-pub(crate) fn event_names<Context>(registry: &Registry<Context>, declared: &Declarations) -> HashSet<String> {
-    lists(registry, declared).iter().filter_map(Publishes::names).flatten().collect()
 }
 
 /// Every list of events that the service has declared.

@@ -21,7 +21,7 @@ use crate::base::lifecycle::Lifecycle;
 use crate::base::metrics;
 use crate::handler::tx::publisher::Publisher;
 use crate::http::{self, ProbeReply};
-use crate::postgres::declaring::DeclaredEvents;
+use crate::postgres::declaring::{DeclaredEvent, DeclaredEvents};
 use crate::postgres::{sandboxed, schema};
 use crate::sidecar::handler::RemoteSubscriber;
 
@@ -136,7 +136,7 @@ impl Service {
         build: &'static str,
         arguments: Vec<OsString>,
         subscribers: Option<Vec<RemoteSubscriber>>,
-        events: Option<serde_json::Value>,
+        events: Option<Vec<DeclaredEvent>>,
         complete: Box<dyn FnOnce(Self) -> Self + Send>,
     ) -> BoxFuture<'static, ExitCode> {
         Box::pin(async move {
@@ -163,7 +163,7 @@ impl Embedded {
     /// them under it with [`Service::publisher`]. A name that is not declared gets a warning in the log.
     #[must_use]
     pub fn publisher(&self, name: &str) -> Publisher {
-        if !self.publishers.contains(&name) && self.context.undeclared.is_new(name) {
+        if !self.publishers.contains(&name) && self.context.undeclared_publishers.is_new(name) {
             tracing::warn!(
                 publisher = name,
                 declared = ?self.publishers,

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::cli::{self, Invocation};
-use super::description;
 use super::service::Service;
 use super::startup::{Backend, DefinitionError, Parts, Process, Role};
 use crate::admin::erasure::Erasures;
@@ -17,10 +16,10 @@ use crate::base::errors::Refused;
 use crate::delivery::Registry;
 use crate::handler::mesh::Mesh;
 use crate::handler::saga::outline::SagaOutline;
-use crate::handler::tx::{Database, ROUTE_PROBED, Worker};
+use crate::handler::tx::{Database, Worker};
 use crate::http;
 use crate::maintenance::janitor::{self, Janitor};
-use crate::maintenance::{full_pool, poll, upkeep, vacuum};
+use crate::maintenance::{cron, full_pool, poll, upkeep, vacuum};
 use crate::nats::Broker;
 use crate::outbox::handover::Handover;
 use crate::outbox::reconcile::{self, Reconciler};
@@ -62,14 +61,7 @@ impl Backend for Service {
     }
 
     fn context(&self) -> Arc<ServiceContext> {
-        let context = self.new_context();
-        let mut events = description::event_names(&self.registry, &self.declared);
-        // In a sidecar's database, `mesh.publish` refuses what is not declared.
-        if self.declared_events.is_none() && !events.is_empty() {
-            events.insert(format!("{}.{ROUTE_PROBED}", self.name));
-            context.undeclared.declared_events.get_or_init(|| events);
-        }
-        context
+        self.new_context()
     }
 
     fn describe(&self) -> serde_json::Value {
@@ -132,7 +124,10 @@ impl Backend for Service {
     async fn verify(&self, config: &Config, process: &Process, broker: &Broker, strict: bool) -> anyhow::Result<()> {
         janitor::check(config.retention, broker).await.map_err(|error| Refused(error.to_string()))?;
         // This follows the last check, so that a build which is refused leaves the declarations of the running one alone.
-        if let Some(events) = self.declared_events.as_ref().filter(|_| !strict && process.role == Role::Serve) {
+        if !strict
+            && process.role == Role::Serve
+            && let Some(events) = self.sql_declarations()
+        {
             events.store(&config.database_url, &process.context, process.lifecycle.readiness()).await;
         }
         Ok(())
@@ -191,6 +186,15 @@ impl Backend for Service {
             if let Some(program) = self.remote_operations.as_ref().map(|it| Arc::clone(&it.program)) {
                 let following = follow_hints(program, Arc::clone(context));
                 lifecycle.spawn_essential("hints", soft.clone().run_until_cancelled_owned(following));
+            }
+            #[cfg(feature = "cron")]
+            let crons = self.start_crons(&mesh);
+            #[cfg(not(feature = "cron"))]
+            let crons = Vec::new();
+            // A sidecar without declarations does not know which schedules the service has.
+            if !self.has_external_consumer {
+                let marking = cron::mark_undeclared(pools.work.clone(), Arc::clone(context), crons);
+                lifecycle.spawn_essential("cron", soft.clone().run_until_cancelled_owned(marking));
             }
             self.timers.into_iter().for_each(|start| start(&mesh));
             self.program_health.into_iter().for_each(|health| readiness::watch(health, context, lifecycle));

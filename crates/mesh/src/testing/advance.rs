@@ -62,7 +62,8 @@ impl TestBed {
     async fn tick_crons(&self, mut until: OffsetDateTime) -> anyhow::Result<OffsetDateTime> {
         for cron in &self.crons {
             let next = loop {
-                let ticked = cron.tick(self.pool(), self.mesh.context()).await;
+                // The bed delivers one event at a time, so no run has to wait for a subscriber.
+                let ticked = cron.tick(self.pool(), self.mesh.context(), &[]).await;
                 if let Some(next) = ticked.map_err(|failure| anyhow::anyhow!("{failure}"))? {
                     break next;
                 }

@@ -193,6 +193,9 @@ impl TestBed {
         let migrated = &service;
         let database =
             sagamesh_testkit::database(service.name, |url| async move { migrate(migrated, &url).await }).await?;
+        if let Some(events) = service.sql_declarations() {
+            events.record(&mut *database.pool().acquire().await?).await?;
+        }
         let bed = Self::new(service, database.pool().clone());
         Ok((database, bed))
     }

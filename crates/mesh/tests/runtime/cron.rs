@@ -1,12 +1,15 @@
 //! A cron schedule publishes each run once, at the local time of its zone.
 
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use anyhow::anyhow;
 use sagamesh::testing::{Running, TestBed};
+use sagamesh::{Failure, Handled, Received, Subscriber, Tx};
 
 use crate::fixtures::schedules::{Struck, striking, struck};
 use crate::probe::service;
-use crate::world::{World, count, database};
+use crate::world::{World, count, database, execute};
 
 const HOUR: Duration = Duration::from_secs(3_600);
 
@@ -60,6 +63,77 @@ async fn missed_runs_are_made_up_in_order_and_a_changed_schedule_adds_none() {
     let latest_only = service().cron_latest_only("strike", "0 * * * *", "UTC", struck);
     assert_eq!(runs_of(latest_only, pool, "01-11T13:30", 0).await[5..], ["01-11T13:00"]);
     assert_eq!(count(pool, "select count(omission) from mesh.cron").await, 0);
+}
+
+#[tokio::test]
+async fn a_schedule_resumes_after_a_wrong_clock_and_repeats_no_run() {
+    let database = database().await;
+    let pool = database.pool();
+    let latest_only = || service().cron_latest_only("strike", "0 * * * *", "UTC", struck);
+    runs_of(latest_only(), pool, "01-10T00:30", 0).await;
+    assert_eq!(runs_of(latest_only(), pool, "01-10T03:30", 0).await, ["01-10T03:00"], "the clock is ahead");
+    let corrected = runs_of(latest_only(), pool, "01-10T00:40", 4).await;
+    assert_eq!(corrected, ["01-10T03:00", "01-10T01:00", "01-10T02:00", "01-10T04:00"]);
+
+    runs(pool, "0 * * * *", "01-01T00:30", 0).await;
+    assert_eq!(runs(pool, "0 * * * *", "01-10T04:50", 1).await[4..], ["01-10T05:00"], "the clock was nine days behind");
+}
+
+/// Notes the year of each execution. The first run is retried, the second is parked, and the third becomes a dead letter.
+#[derive(Clone, Default)]
+struct Stumble(Arc<Mutex<Vec<i32>>>);
+
+impl Subscriber for Stumble {
+    type Event = Struck;
+    const NAME: &'static str = "stumble";
+
+    async fn handle(&self, _: &mut Tx, received: Received<Struck>) -> Result<Handled, Failure> {
+        let mut years = self.0.lock().unwrap();
+        years.push(received.event.at[..4].parse().unwrap());
+        match years.len() {
+            1 => Err(anyhow!("a passing fault").into()),
+            3 => Err(Failure::retry_after(Duration::from_secs(1), "not yet")),
+            5 => Err(Failure::Reject(anyhow!("a lasting fault"))),
+            _ => Ok(Handled::Effect),
+        }
+    }
+}
+
+const FOUR_MISSED: &str = "insert into mesh.cron (name, next_at, updated_at)
+                           values ('strike', now() - interval '4 years', now() - interval '5 years')";
+const CAUGHT_UP: &str = "select count(*) from mesh.cron where next_at > now() and deliveries is null";
+const PUBLISHED: &str = "select count(*) from mesh.key_version";
+
+#[tokio::test]
+async fn a_run_waits_until_the_previous_one_is_handled_or_dead() {
+    let world = World::start().await;
+    execute(world.pool(), FOUR_MISSED).await;
+    let subscriber = Stumble::default();
+    let running = world.run(striking("@yearly").subscribe(subscriber.clone())).await;
+    world.until_count(CAUGHT_UP, 1).await;
+    running.stop().await.unwrap();
+    let years = subscriber.0.lock().unwrap();
+    let runs: Vec<_> = years.iter().map(|year| year - years[0]).collect();
+    assert_eq!(runs, [0, 0, 1, 1, 2, 3]);
+}
+
+#[tokio::test]
+async fn a_schedule_misses_runs_only_while_a_build_declares_it() {
+    let world = World::start().await;
+    // In the second round the declaring build is older than the mark, as in a rollout.
+    for (marked_for, made_up) in [("1 hour", 0), ("0", 4)] {
+        let declaring = striking("@yearly");
+        execute(world.pool(), format!("delete from mesh.cron; {FOUR_MISSED}")).await;
+        let lacking = world.run(service()).await;
+        world.until_count("select count(undeclared_at) from mesh.cron", 1).await;
+        lacking.stop().await.unwrap();
+        execute(world.pool(), format!("update mesh.cron set undeclared_at = undeclared_at - interval '{marked_for}'"))
+            .await;
+        let running = world.run(declaring).await;
+        world.until_count(CAUGHT_UP, 1).await;
+        running.stop().await.unwrap();
+        assert_eq!(world.count(PUBLISHED).await, made_up);
+    }
 }
 
 /// From 00:01 to 17:00, 1,020 runs are missed.

@@ -105,7 +105,8 @@ async fn mistakes_in_an_application_are_named_and_its_events_still_published() {
     let events = mesh.publisher("typo");
     let event = Declared { id: Uuid::max() };
 
-    let by_sql = format!("select mesh.publish('{SERVICE}.unlisted.v1', '{}', '{{}}')", event.id);
+    let by_sql =
+        format!("select mesh.publish('{SERVICE}.declared.v1', '{0}', json_build_object('id', '{0}'))", event.id);
     let mut snapshots = Vec::new();
     for _ in 0..2 {
         let mut tx = world.pool().begin_with("begin isolation level repeatable read").await.unwrap();
@@ -129,7 +130,7 @@ async fn mistakes_in_an_application_are_named_and_its_events_still_published() {
     tx.commit().await.unwrap();
     world.until_count("select count(*) from mesh.outbox_sent", 3).await;
     mesh.shutdown().await.unwrap();
-    for (text, lines) in [("typo", 1), ("probe.unlisted", 1), ("probe.declared", 0), ("above read committed", 1)] {
+    for (text, lines) in [("typo", 1), ("above read committed", 1)] {
         log.assert_lines(text, lines);
     }
 }

@@ -266,6 +266,10 @@ pub(crate) fn service() -> Service {
 
 /// Another service with the same tables, for a test with several durable consumers.
 pub(crate) fn service_named(name: &'static str) -> Service {
+    Service::new(name, "test", migrations())
+}
+
+pub(crate) fn migrations() -> Migrator {
     // No unique key on the event id, so that a duplicate effect is visible.
     let sql = "create table effect (
                    position bigint generated always as identity primary key,
@@ -274,5 +278,5 @@ pub(crate) fn service_named(name: &'static str) -> Service {
                    n bigint not null
                )";
     let tables = Migration::new(1, "probe".into(), MigrationType::Simple, sql.into_sql_str(), false);
-    Service::new(name, "test", Migrator::with_migrations(vec![tables]))
+    Migrator::with_migrations(vec![tables])
 }

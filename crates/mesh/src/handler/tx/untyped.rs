@@ -59,18 +59,19 @@ impl Tx {
         Ok(Change::Schedule(Box::new(waiting), self.counted_from_start(due)))
     }
 
-    /// Like [`Tx::publish_due`], for any number of events. Each is the root of its own flow.
+    /// Like [`Tx::publish_due`], for any number of events. Each is the root of its own flow. Returns its occurrence id.
     #[cfg(feature = "cron")]
     pub(crate) fn publish_untyped_due(
         &mut self,
         event: UntypedEvent,
         due: envelope::Timestamp,
-    ) -> Result<(), PublishError> {
+    ) -> Result<uuid::Uuid, PublishError> {
         let lineage = self.next_lineage(Some(due.into()));
         let run = self.origin.seed().unwrap_or_default();
         let id = if lineage.ordinal == 0 { run } else { ids::derive(run, &self.emitter, lineage.ordinal) };
         let staged = self.stage_untyped(event, &Lineage { origin: &super::Origin::root(id), ..lineage })?;
-        self.keep_unless_held(staged.versions)
+        self.keep_unless_held(staged.versions)?;
+        Ok(id)
     }
 
     pub(super) fn next_lineage(&self, due: Option<Due>) -> Lineage<'_> {

@@ -59,7 +59,6 @@ impl Publisher {
     /// Publishes the rows, which are in sequence order for each key. Returns when the outcome of every row is known to be
     /// stored, refused, or unknown; nothing is left in flight. `prepared` is what was done for these rows ahead.
     pub(super) async fn publish(&mut self, rows: &[Row], prepared: Option<Prepared>) -> Round {
-        rows.iter().for_each(|row| self.context.undeclared.check_event(&row.subject));
         let begun = Instant::now();
         let round = match prepared {
             _ if self.batch_in_doubt => self.pipelined(rows).await,

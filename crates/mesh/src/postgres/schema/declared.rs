@@ -1,8 +1,7 @@
-//! Stores a sidecar's declarations in the database, where `mesh.publish` checks events against them.
+//! Stores a service's declarations in the database, where `mesh.publish` checks events against them.
 
 use serde_json::Value;
 use sqlx::PgConnection;
-use sqlx::migrate::Migrator;
 
 /// Stores `events`, a list of rows of `mesh.declared_event`. With `None`, the service may publish anything.
 pub(crate) async fn record(connection: &mut PgConnection, events: Option<&Value>) -> sqlx::Result<()> {
@@ -23,12 +22,8 @@ pub(crate) async fn record(connection: &mut PgConnection, events: Option<&Value>
     upsert.execute(connection).await.map(drop)
 }
 
-/// Lets the build that is being migrated to publish new events before its sidecar has started, as its own migration may.
-pub(super) async fn make_way(connection: &mut PgConnection, service: &Migrator) -> sqlx::Result<()> {
-    // A sidecar has no migrations. A service that has some is written in Rust, and never stores declarations.
-    if !service.migrations.is_empty() {
-        return forget(connection).await;
-    }
+/// Lets the build that is being migrated to publish new events before it has stored its declarations, as its own migration may.
+pub(super) async fn make_way(connection: &mut PgConnection) -> sqlx::Result<()> {
     if is_declared(connection).await? {
         // The pause has an end, because no start follows a `migrate` that changes nothing.
         sqlx::query!("update mesh.declaration set paused_until = now() + interval '1 hour'")

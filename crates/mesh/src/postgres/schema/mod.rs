@@ -77,6 +77,7 @@ pub(crate) async fn migrate_service(
         // Under a role named `mesh`, the runtime's schema is first on the path once it exists.
         migrate(target, &Migrator::DEFAULT).await?;
         tables.check(&mut connection).await?;
+        declared::make_way(&mut connection).await?;
     }
     connection.close().await?;
     migrate(target, migrator).await?;
@@ -84,7 +85,7 @@ pub(crate) async fn migrate_service(
     let mut connection = PgConnection::connect_with(&target.options()).await?;
     tables.claim(&mut connection).await?;
     tables.check(&mut connection).await?;
-    declared::make_way(&mut connection, migrator).await?;
+    declared::make_way(&mut connection).await?;
     Ok(connection.close().await?)
 }
 

@@ -407,8 +407,7 @@ begin
             when l.lanname not in ('sql', 'plpgsql') then format('is written in %s, which cannot be read', l.lanname)
             else coalesce(mesh.why_no_plain_body(coalesce(pg_get_function_sqlbody(p.oid), p.prosrc)),
                           mesh.why_no_plain_words(pg_get_expr(p.proargdefaults, 0)),
-                          case when p.prorettype = 'trigger'::regtype and p.oid in (select tgfoid from pg_trigger)
-                               then mesh.why_no_plain_trigger(p.oid) end)
+                          case when p.oid in (select tgfoid from pg_trigger where not tgdeferrable) then mesh.why_no_plain_trigger(p.oid) end)
         end offset 0) as _ (reason)
         -- A procedure needs `call`, and an event trigger a change of the schema. Neither is plain.
         where p.oid >= 16384 and p.pronamespace <> 'mesh'::regnamespace and p.prokind <> 'p' and p.prorettype <> 'event_trigger'::regtype
@@ -855,6 +854,31 @@ begin
 end
 $$;
 
+create or replace function mesh.cancel_scheduled(event_type text, key text) returns integer language plpgsql
+set search_path = pg_catalog, pg_temp as $$
+declare
+    name      constant text := substring(event_type collate "C" from '^([a-z0-9_]+[.][a-z0-9_]+)(?:[.]v[0-9]+)?$');
+    spellings constant text[] := mesh.spellings(key);
+    cancelled integer;
+begin
+    if name is null or key is null then
+        raise exception 'mesh.cancel_scheduled: give a type of the form <domain>.<event>, and a key'
+            using errcode = 'invalid_parameter_value';
+    end if;
+    delete from mesh.scheduled where partition_key = any (spellings) and event = name;
+    get diagnostics cancelled = row_count;
+    if cancelled = 0 and exists (select from mesh.declaration where paused_until is null or paused_until < now())
+       and not exists (select from mesh.declared_event e where starts_with(e.event_type, name || '.')) then
+        raise exception 'mesh.cancel_scheduled: % is not declared: correct it; the service declares %', name,
+            (select coalesce(string_agg(e.event_type, ', ' order by e.event_type), 'no event') from mesh.declared_event e)
+            using errcode = 'invalid_parameter_value';
+    end if;
+    return cancelled;
+end
+$$;
+comment on function mesh.cancel_scheduled(text, text) is
+    'Cancels the scheduled events of a type, in any major version, and key. Returns how many';
+
 create or replace function mesh.words(name text) returns text language sql immutable
 return lower(regexp_replace(name collate "C", '(?<=[a-z])(?=[A-Z])|(?=[A-Z][a-z]{2})|[^a-zA-Z]+', ' ', 'g'));
 grant execute on routine mesh.words(text) to public;
@@ -867,6 +891,31 @@ return (mesh.letters(name) ~ 'passw|passphrase|passcode|passport|pwd|secret|cred
         or mesh.words(name) ~ '(token|otp)(hash|digest)?\y|\y(auth|cards?|cookies?|ibans?|jwt|pan|pass|pins?|pw|ssn)\y')
        and mesh.words(name) !~ '\y(amount|at|balance|brand|count|id|method|on|state|status|type) *$'
        or mesh.letters(name) ~ '(national|secret|tax)id$';
+
+create or replace function mesh.declaration_problem(event_type text, emitter text, body json) returns text language plpgsql stable as $$
+declare
+    declared mesh.declared_event;
+begin
+    select e.* into declared
+    from mesh.declaration d left join mesh.declared_event e on e.event_type = declaration_problem.event_type
+    where d.paused_until is null or d.paused_until < now();
+    if not found then
+        return null;
+    elsif declared.event_type is null then
+        return case when emitter is not null then format(
+            '%s is not declared by the service, which declares %s: correct it, or add it to [publishers] in subscribers.toml, '
+            'or in Rust to a Service::publisher', event_type,
+            (select coalesce(string_agg(e.event_type, ', ' order by e.event_type), 'no event') from mesh.declared_event e)) end;
+    elsif emitter <> 'sql' and emitter <> all (declared.emitters) then
+        return format('the emitter %s does not declare %s: pass %s, or add it to [publishers] in subscribers.toml, '
+                      'or in Rust to a Service::publisher',
+                      emitter, event_type, coalesce(nullif(array_to_string(declared.emitters, ' or '), ''), 'no emitter'));
+    elsif declared.schema is null then
+        return null;
+    end if;
+    return 'the schema of ' || event_type || ' refuses this body: ' || mesh.schema_problem(body::jsonb, declared.schema, 'body');
+end
+$$;
 
 create or replace function mesh.read_saga(saga text, key text) returns text language sql stable
 as $$
