@@ -27,7 +27,7 @@ from pydantic.json_schema import GenerateJsonSchema
 
 from generated import FAULTY, ID, ORDINARY, Generator
 from released import released_shop
-from sagamesh import Event, Join, Model, Personal, Reject, Saga, Service
+from sagamesh import Effects, Event, Join, Model, Personal, Reject, Saga, Service, step
 from sagamesh._contracts import describe_event
 from sagamesh._events import decode, encode, info
 from sagamesh._http import encode_reply
@@ -229,3 +229,33 @@ def test_a_project_of_0_2_0_keeps_its_contracts_and_gets_warnings_where_a_new_on
         assert field in refusal.stderr and field in warning.stderr
     assert json.loads((tmp_path / "contracts/personal.json").read_text())["fields"] == ["phone", "size"]
     assert meshctl(tmp_path, "check --only contracts").returncode == 0
+
+
+class Opened(Keyed, service="bank"): ...
+
+
+class Stepped(Saga):
+    @step()
+    def opened(self, effects: Effects, event: Opened) -> None: ...
+
+
+def test_a_state_changes_only_with_a_new_version_and_an_upcast(tmp_path: Path) -> None:
+    def refusal(fields: dict[str, Any], **options: Any) -> str:
+        service = Service("shop", Psycopg())
+        service.saga(create_model("Order", __base__=Stepped, __cls_kwargs__=options, **fields))
+        synced = sync(tmp_path, service)
+        return synced.stderr if synced.returncode else ""
+
+    parts, notes = (Join[int], Join()), (list[str] | None, None)
+    assert refusal({"parts": parts, "notes": notes}) == ""
+    assert refusal({"parts": parts, "remarks": (list[str] | None, Field([], alias="notes"))}) == ""
+    renamed = {"parts": parts, "remarks": notes}
+    edits: list[tuple[dict[str, Any], str]] = [
+        (renamed, "state.notes was removed; state.remarks was added"),
+        ({"parts": (Join[str], Join()), "notes": notes}, 'state.parts.done[]: type was "integer" and is "string"'),
+        ({"parts": parts, "notes": (list[str], Field(default_factory=list))}, "state.notes was optional and is"),
+    ]
+    for fields, change in edits:
+        assert change in refusal(fields)
+    assert "no upcast from version 1" in refusal(renamed, version=2)
+    assert refusal(renamed, version=2, upcasts={1: lambda stored: stored}) == ""

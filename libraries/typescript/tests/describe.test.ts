@@ -66,7 +66,9 @@ await test("the description has every part, with full types and no empty keys", 
     only_publishes: true,
   };
   const expected = { after: "shop.placed", expect: ["bank.paid"], within_seconds: 60, owner: "bank" };
-  assert.deepEqual(describe(service.registry), {
+  const { states, ...described } = describe(service.registry) as { states: { saga: string }[] };
+  assert.equal(states[0]?.saga, "order");
+  assert.deepEqual(described, {
     protocol: 1,
     library: VERSION,
     service: "shop",
@@ -225,4 +227,23 @@ await test("marks, routes and a flow's deadline reach the contracts", (t) => {
   assert.match(project.meshctl("check --only contracts").stdout, /==\n3 events of 1 services: may be released\n/);
 
   assert.throws(() => event("done", about, { key: "id", end: true, rests: true }), /remove `rests`/);
+});
+
+await test("a state changes only with a new version and an upcast", (t) => {
+  const project = projectOf(t, {});
+  const refusal = (fields: z.ZodRawShape, options: sagamesh.SagaOptions<unknown> = {}) => {
+    const { service } = recorded();
+    service.saga("order", z.object(fields), options).on(Paid, {}, nothing);
+    project.write("description.json", JSON.stringify(describe(service.registry)));
+    const { status, stderr } = project.meshctl("sync");
+    return status === 0 ? "" : stderr;
+  };
+  const [parts, note] = [join(z.int()), z.string().nullable().default(null)];
+  assert.equal(refusal({ parts, note }), "");
+  assert.equal(refusal({ parts, note: z.string().nullable().default("none").describe("A note.") }), "");
+  assert.match(refusal({ parts, remark: note }), /state\.note was removed; state\.remark was added/);
+  assert.match(refusal({ parts: join(), note }), /state\.parts\.done\[\]: type was "integer" and is "string"/);
+  assert.match(refusal({ parts, note: z.string().default("") }), /state\.note was optional and is required/);
+  assert.match(refusal({ parts }, { version: 2 }), /no upcast from version 1/);
+  assert.equal(refusal({ parts }, { version: 2, upcasts: { 1: () => ({}) } }), "");
 });
