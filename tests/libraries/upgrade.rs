@@ -184,6 +184,7 @@ async fn an_application_gets_the_new_library_and_keeps_its_other_files() {
     project.write("requirements.txt", &format!("flask\n./{old}[psycopg]\n"));
     project.write("Dockerfile", &format!("FROM python\nCOPY {old} vendor/\n"));
     project.write(".gitignore", "");
+    project.write("pyproject.toml", "");
     let mut expected = files(&project.root);
 
     let report = project.json(0, "upgrade --yes").await;

@@ -20,9 +20,6 @@ pub(crate) struct ConsumerInfo {
     pub(crate) delivered: Sequences,
     pub(crate) num_ack_pending: u64,
     pub(crate) num_pending: u64,
-    /// The open pull requests.
-    #[serde(default)]
-    pub(crate) num_waiting: u64,
     #[serde(default, with = "rfc3339::option")]
     pub(crate) ts: Option<OffsetDateTime>,
     #[serde(default)]
