@@ -5,7 +5,7 @@ import random
 from collections.abc import Iterator
 from datetime import timedelta
 from functools import partial
-from types import ModuleType, SimpleNamespace
+from types import ModuleType
 from typing import Annotated, Any
 
 import flask
