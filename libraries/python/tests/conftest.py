@@ -43,7 +43,8 @@ def _reused_url(mesh_database: Callable[[str], str]) -> Iterator[str]:
 @pytest.fixture
 def start_reused_bed(_reused_url: str) -> Iterator[StartBed]:
     """Like `start_bed`, on one database that is emptied, which costs less than a copy."""
-    tables = ("item", "mesh.inbox", "mesh.outbox", "mesh.scheduled", "mesh.saga_state", "mesh.rebuild")
+    of_mesh = ("idempotency", "inbox", "outbox", "rebuild", "saga_state", "scheduled")
+    tables = ("item", *(f"mesh.{name}" for name in of_mesh))
     with psycopg.connect(_reused_url) as db:
         db.execute("".join(f"delete from {table};" for table in tables))
     with ExitStack() as beds:
