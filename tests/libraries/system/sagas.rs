@@ -4,6 +4,7 @@ use rig::{PATIENCE, execute, json_in, observer};
 use sagamesh_testkit::wait;
 use serde_json::{Value, json};
 
+use crate::suite::acts::correct;
 use crate::suite::bursts::Burst;
 use crate::suite::orders::{CANCELLED, COMPLETED, begin, expire, finish, phone};
 use crate::suite::probe::{Probe, Replica};
@@ -223,7 +224,6 @@ async fn the_personal_fields_of_an_ended_saga_expire_until_an_operator_restores_
         begin(&probe, &replica, "old").await;
         finish(&replica, "old", "b").await;
         probe.until_stored("old", COMPLETED).await;
-        let flow = flow_of(&probe, "order_placed", "old").await;
         assert!(replica.sidecar.shutdown(PATIENCE).await.success());
         replica.program.kill9().await;
         execute(&probe.pool, "update mesh.saga_state set quiet_from = quiet_from - interval '15 days'").await;
@@ -235,7 +235,7 @@ async fn the_personal_fields_of_an_ended_saga_expire_until_an_operator_restores_
         finish(&replica, "old", "b").await;
         probe.until("select count(*) from mesh.dead_letter where detail ~ 'personal fields have expired'", 1).await;
 
-        probe.project.expect(0, &format!("flows correct {flow} --set phone=unknown --because INC-1 --yes")).await;
+        correct(&probe, "old", &["phone"], r#""unknown""#).await;
         probe.project.expect(0, "dead redrive --service probe --key old --because INC-1 --yes").await;
         probe.until("select count(*) from mesh.dead_letter", 0).await;
     }
