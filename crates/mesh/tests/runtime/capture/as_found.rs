@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use ::capture::secrets::Secrets;
 use ::capture::{Flow, Pseudonyms};
 use sagamesh::prelude::*;
 use sagamesh::testing::TestBed;
@@ -128,6 +129,10 @@ async fn the_record_knows_a_secret_as_a_capture_does_and_keeps_one_that_an_event
     let mut cases: Value = serde_json::from_slice(&std::fs::read(cases).unwrap()).unwrap();
     let names: Vec<(String, String)> = serde_json::from_value(cases["names"].take()).unwrap();
     for (name, is_secret) in names {
+        let of_personal = Secrets { personal: [name.clone()].into(), ..Secrets::default() };
+        let found = (Secrets::default().is_secret(&name), of_personal.is_secret(&name));
+        assert_eq!(found, (is_secret != "never", is_secret == "always"), "{name}");
+
         let record = sqlx::query_scalar("select mesh.without_secrets($1, null, $2)");
         let record = record.bind(json!({ &name: ["hush", "told"] })).bind(json!([{ "any": "told" }]));
         let recorded: Value = record.fetch_one(database.pool()).await.unwrap();
