@@ -40,8 +40,10 @@ async fn a_released_python_program_runs_on_todays_sidecar_and_library() {
     upgrade_library(&probe.project).await;
     let released = probe.project.read("library/tests/exports.txt");
     let today = exports(Language::Python, &probe.project).await;
-    let [released, today] = [&released, &today].map(|names| BTreeSet::from_iter(names.lines()));
+    let [mut released, today] = [&released, &today].map(|names| BTreeSet::from_iter(names.lines()));
     assert!(released.contains("sagamesh.Join.done"), "{released:?}");
+    // The mounts no longer detect a request's user. The upgrade steps say so.
+    released.remove("sagamesh.Request.user_id");
     assert_eq!(&released - &today, BTreeSet::new(), "these names of {} are gone", archive.display());
     goes_on_after_a_restart(&probe, &mut replica).await;
 }
