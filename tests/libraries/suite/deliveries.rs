@@ -212,6 +212,24 @@ pub(crate) async fn a_bad_delivery_does_not_fail_its_batch(probe: &Probe, replic
     assert_eq!(probe.value(crossed).await, "0");
 }
 
+/// The failure counts as the first of two attempts. A stall rolls any batch back, so that may take several rounds.
+pub(crate) async fn an_early_failure_leaves_its_batch(probe: &Probe, replica: &Replica) {
+    let round = std::cell::Cell::new(0);
+    let left = wait::until("a failure that leaves its batch", PATIENCE, || async {
+        let prefix = format!("batch-early-{}", round.replace(round.get() + 1));
+        publish_twelve(probe, &prefix, "early").await;
+        let posts = |n| replica.tap.answered("do-batch", &format!(r#""subject":"{prefix}-{n}""#)).len();
+        let posts: Vec<usize> = (1..=12).map(posts).collect();
+        let key = format!("{prefix}-6");
+        let has_left = has_come_in_list(replica, &key) && posts == [1, 1, 1, 1, 1, 2, 1, 1, 1, 1, 1, 1];
+        if has_left { Ok(key) } else { Err(format!("the posts of each: {posts:?}")) }
+    });
+    let key = left.await.unwrap();
+    let letter = format!("select (reason, attempts) from mesh.dead_letter where partition_key = '{key}'");
+    assert_eq!(probe.value(&letter).await, "(attempts_exhausted,2)");
+    probe.assert_stored(&key, "| batch_requested").await;
+}
+
 /// The request with another body and an earlier time, signed as Standard Webhooks specifies.
 fn signed(mut posted: Posted, body: String, seconds_earlier: i64) -> Posted {
     let header = |name| posted.headers[name].to_str().unwrap();

@@ -52,6 +52,7 @@ async fn django_keeps_every_guarantee() {
 async fn survives_every_outage(adapter: Adapter) {
     let (probe, replica) = suite::outages::started_without_a_database(adapter).await;
     deliveries::a_bad_delivery_does_not_fail_its_batch(&probe, &replica).await;
+    deliveries::an_early_failure_leaves_its_batch(&probe, &replica).await;
     bursts::a_handler_without_a_batch_has_its_own_transaction(&probe, &replica, "opted-out").await;
     deliveries::a_schema_that_is_not_plain_ends_batches(&probe, &replica).await;
     deliveries::prepare(&probe).await;

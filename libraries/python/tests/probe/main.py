@@ -98,6 +98,8 @@ def hold_seat(tx: Tx[Any, ev.SeatHeld | ev.HoldExpired], hold: Hold) -> Reply:
 
 
 def work(tx: Tx[Any, ev.WorkDone], key: str, how: str) -> None:
+    if how == "early":
+        raise RuntimeError("the probe failed at once")
     span = trace.get_current_span().get_span_context()
     trace_id = trace.format_trace_id(span.trace_id) if span.is_valid else ""
     rows.add(tx.db, "work", key, f"{tx.context.get('tenant', '')}|{trace_id}")

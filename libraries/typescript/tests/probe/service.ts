@@ -79,6 +79,7 @@ function work<Db>(service: Service<Db>, rows: Rows<Db>, order: ReturnType<typeof
   );
 
   async function doWork(tx: Tx<Db, typeof WorkDone>, { id, how }: { id: string; how: string }) {
+    if (how === "early") throw new Error("the probe failed at once");
     const traceId = trace.getActiveSpan()?.spanContext().traceId.replace(/^0+$/, "");
     await add(tx.db, "work", id, `${tx.context.tenant ?? ""}|${traceId ?? ""}`);
     tx.publish(WorkDone, { id });
