@@ -152,7 +152,7 @@ fn an_erased_value_is_in_no_store_and_nothing_brings_it_back() -> Result<()> {
         let forced = format!("{forced} --also {}", left[0].0);
         ensure!(erase(&shop, 0, &forced).await?.json["found"] == json!({ "orders/key_version": 1 }));
         ensure!(shop.mail_letters().await?.is_empty());
-        ensure!(shop.send(&request).await?.status == 409, "a retry of the request was not refused");
+        ensure!(shop.send(&request).await?.status == 410, "a retry of the request was not refused");
         ensure!(meshctl(&shop, "reconcile").await?.code == Some(0), "reconcile reports a loss");
         ensure!(erase(&shop, 0, &forced).await?.json["found"] == json!({}));
         recovery_finds_no_loss(&shop).await?;

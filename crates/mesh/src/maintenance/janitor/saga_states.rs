@@ -15,23 +15,6 @@ use crate::handler::saga::outline::SagaOutline;
 /// One statement writes about this much at most, since a state may have 128 KiB.
 const BYTES_MAX: usize = 8 << 20;
 
-/// A state stays whole while a dead letter of its key waits for an operator.
-const SELECT_DUE: &str = "
-    select saga, key, steps, state::text from mesh.saga_state s
-    where quiet_from < now() - make_interval(secs => $1) and state is not null
-      and not exists (select from mesh.dead_letter d where d.partition_key = s.key and d.state <> 'discarded')
-    order by quiet_from limit $2";
-
-/// Skips a state that a step has changed or locked meanwhile.
-const UPDATE: &str = "
-    update mesh.saga_state s
-    set quiet_from = 'infinity', state = coalesce(due.state::json, s.state),
-        version = case when due.state is null then s.version else -abs(s.version) end
-    from unnest($1::text[], $2::text[], $3::bigint[], $4::text[]) as due (saga, key, steps, state),
-         lateral (select ctid from mesh.saga_state l where (l.saga, l.key, l.steps) = (due.saga, due.key, due.steps)
-                  for update skip locked) as locked
-    where s.ctid = locked.ctid";
-
 /// The names of the personal fields of each saga that has some.
 #[derive(Debug)]
 pub(super) struct PersonalFields(HashMap<&'static str, Vec<&'static str>>);
@@ -48,23 +31,46 @@ impl PersonalFields {
         }
         let (mut sagas, mut keys, mut step_counts, mut states) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
         let mut bytes = 0;
-        let mut due =
-            sqlx::query_as::<_, (String, String, i64, String)>(SELECT_DUE).bind(seconds).bind(most).fetch(pool);
+        // A state stays whole while a dead letter of its key waits for an operator.
+        let mut due = sqlx::query!(
+            r#"
+            select saga, key, steps, state::text as "state!" from mesh.saga_state s
+            where quiet_from < now() - make_interval(secs => $1) and state is not null
+              and not exists (select from mesh.dead_letter d where d.partition_key = s.key and d.state <> 'discarded')
+            order by quiet_from limit $2
+            "#,
+            seconds,
+            most,
+        )
+        .fetch(pool);
         while bytes < BYTES_MAX
-            && let Some((saga, key, steps, state)) = due.try_next().await?
+            && let Some(row) = due.try_next().await?
         {
-            let kept = self.0.get(saga.as_str()).and_then(|names| without_personal(&state, names));
+            let kept = self.0.get(row.saga.as_str()).and_then(|names| without_personal(&row.state, names));
             bytes += kept.as_ref().map_or(0, String::len);
-            sagas.push(saga);
-            keys.push(key);
-            step_counts.push(steps);
+            sagas.push(row.saga);
+            keys.push(row.key);
+            step_counts.push(row.steps);
             states.push(kept);
         }
         drop(due);
         if keys.is_empty() {
             return Ok(0);
         }
-        let update = sqlx::query(UPDATE).bind(sagas).bind(keys).bind(step_counts).bind(states);
+        // This skips a state that a step has changed or locked meanwhile.
+        let update = sqlx::query!(
+            "update mesh.saga_state s
+             set quiet_from = 'infinity', state = coalesce(due.state::json, s.state),
+                 version = case when due.state is null then s.version else -abs(s.version) end
+             from unnest($1::text[], $2::text[], $3::bigint[], $4::text[]) as due (saga, key, steps, state),
+                  lateral (select ctid from mesh.saga_state l where (l.saga, l.key, l.steps) = (due.saga, due.key, due.steps)
+                           for update skip locked) as locked
+             where s.ctid = locked.ctid",
+            &sagas,
+            &keys,
+            &step_counts,
+            &states as &[Option<String>],
+        );
         Ok(update.execute(pool).await?.rows_affected())
     }
 }

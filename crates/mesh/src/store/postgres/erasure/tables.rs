@@ -119,7 +119,7 @@ pub(super) const TABLES: &[Table] = &[
         bytes: "body",
         about: REQUEST,
         filter: "(headers, body) <> ('[]', '')",
-        blank: Some("status = 409, headers = '[]', body = ''"),
+        blank: Some("status = 410, headers = '[]', body = ''"),
         ..PLAIN
     },
     Table {

@@ -33,17 +33,17 @@ async fn a_flow_takes_the_replies_of_its_requests_and_a_value_every_encrypted_on
     let stored = r#"
         insert into mesh.idempotency (operation, key, fingerprint, root_id, status, headers, body, encrypted_reply)
         select 'order', key, '', lpad(root, 32, '0')::uuid, status, '[]', body::bytea, encrypted::bytea
-        from (values ('a', '1', 409, '', 'sealed'), ('b', '2', 409, '', 'sealed'), ('c', '3', 409, '', 'sealed'),
+        from (values ('a', '1', 410, '', 'sealed'), ('b', '2', 410, '', 'sealed'), ('c', '3', 410, '', 'sealed'),
                      ('d', '4', 200, '"ann@x.org"', null), ('e', '5', 200, '7', null)) as _ (key, root, status, body, encrypted);
         insert into mesh.request (event_id, flow_id, request) values (lpad('2', 32, '0')::uuid, lpad('9', 32, '0')::uuid, '{}')"#;
     execute(pool, stored).await;
 
     // The request of `b` has continued the flow without publishing.
     erase(pool, Query { flows: [Uuid::from_u128(9)].into(), events: [Uuid::from_u128(1)].into(), value: None }).await;
-    assert_eq!(names(pool, REPLIES).await, ["a 409", "b 409", "c 409 sealed", r#"d 200 "ann@x.org""#, "e 200 7"]);
+    assert_eq!(names(pool, REPLIES).await, ["a 410", "b 410", "c 410 sealed", r#"d 200 "ann@x.org""#, "e 200 7"]);
 
     erase(pool, Query { value: Some("ann@x.org".to_owned()), ..Query::default() }).await;
-    assert_eq!(names(pool, REPLIES).await, ["a 409", "b 409", "c 409", "d 409", "e 200 7"]);
+    assert_eq!(names(pool, REPLIES).await, ["a 410", "b 410", "c 410", "d 410", "e 200 7"]);
 }
 
 #[tokio::test]
