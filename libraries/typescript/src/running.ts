@@ -2,15 +2,12 @@
 
 import { AsyncLocalStorage } from "node:async_hooks";
 
-import type { Session } from "./connection/session.ts";
 import { processWide } from "./copies.ts";
 
 /** One run of a handler. */
 export interface RunningHandler {
   readonly name: string;
   readonly db: unknown;
-  /** There is none if the adapter hides its connection. */
-  readonly session: Session<unknown> | undefined;
   /** Whether its function has returned or thrown. A timeout does not stop that function. */
   hasEnded: boolean;
 }

@@ -2,7 +2,7 @@
 
 import { Unshareable } from "./batch/alone.ts";
 import { handlerFrames } from "./connection/hooks.ts";
-import { Join } from "./connection/join.ts";
+import { Join, joinOf } from "./connection/join.ts";
 import { followSavepoints } from "./connection/savepoints.ts";
 import { sessionOf, type Session } from "./connection/session.ts";
 import { call, type Database } from "./database.ts";
@@ -61,7 +61,7 @@ export async function runHook<Db, Result>(
   const session = sessionOf(db) as Session<unknown> | undefined;
   const run = (db: Db) => {
     const open: Open<Db> = { database, db };
-    const handler: RunningHandler = { name, db, session, hasEnded: false };
+    const handler: RunningHandler = { name, db, hasEnded: false };
     const frame = handlerFrames.get(db as object);
     const work = () => (frame ? frame(() => hook(db)) : hook(db));
     return enter({ service, open, handler, outsideDepth: 0 }, work).finally(() => (handler.hasEnded = true));
@@ -71,9 +71,11 @@ export async function runHook<Db, Result>(
   // A sidecar with the settings of an earlier build may still send a batch.
   if (joinPool && session.screen) throw new Unshareable("it has the option `joinPool`");
   return session.lend(async (lent, send) => {
-    session.join = joinPool ? new Join(session, lent, send) : undefined;
+    // The hooks of a reset run one after the other, and each has its own option.
+    session.inTurn = undefined;
+    const join = joinPool ? new Join(session, lent, send) : undefined;
     const result = await run(lent as Db);
-    await session.join?.drain();
+    await join?.drain();
     return result;
   });
 }
@@ -109,7 +111,7 @@ async function runWithEffects<Db, Result>(
   handle: Handle<Db, Result>,
 ): Promise<Ran<Result>> {
   // A joined transaction that rolls back must drop only its own effects, so those of other branches wait for their turn.
-  const inTurn = (add: () => void) => sessionOf(db)?.join?.inTurn(add) ?? add();
+  const inTurn = (add: () => void) => joinOf(sessionOf(db))?.inTurn(add) ?? add();
   const { effects, list, checkRunning, finish } = recorder(emitter, seed, context, causeKey, inTurn);
   let flow: string | undefined;
   const continueFlow = (key: string | number) => {

@@ -6,6 +6,7 @@
 import type { DataSource, QueryRunner } from "typeorm";
 
 import type { Hook } from "../connection/hooks.ts";
+import { joinOf } from "../connection/join.ts";
 import { sessionOf, type Session } from "../connection/session.ts";
 import { Outage } from "../failure.ts";
 import { copyForLog } from "../report.ts";
@@ -65,7 +66,7 @@ export async function announcingEnd<Db, Result>(
  * which learns what has become of this place.
  */
 export function afterEnd(session: Session<unknown>): (announce: Announce) => Promise<void> {
-  const isUndone = session.join?.mark();
+  const isUndone = joinOf(session)?.mark();
   return async (announce) => {
     const announceHere: Announce = (end) => announce(isUndone?.() ? "rolled back" : end);
     const state = ends.get(session) ?? "unknown";

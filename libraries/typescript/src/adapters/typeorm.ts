@@ -4,6 +4,7 @@ import type { DataSource, EntityManager, QueryRunner } from "typeorm";
 
 import { overlay, type Client, type Pool } from "../connection/driver.ts";
 import { findHook, handlerFrames, hookFinders } from "../connection/hooks.ts";
+import { joinOf } from "../connection/join.ts";
 import { joinedSession } from "../connection/joined-client.ts";
 import { expectBegin, nestCallbacks } from "../connection/nesting.ts";
 import { readQuery, skip } from "../connection/queries.ts";
@@ -123,11 +124,12 @@ function adaptRunners(source: DataSource): void {
   nestCallbacks(source.manager, "transaction");
   const create = source.createQueryRunner.bind(source);
   source.createQueryRunner = (mode) => {
-    const { session, hasEnded } = currentHandler() ?? {};
+    const { db, hasEnded } = currentHandler() ?? {};
+    const session = sessionOf(db);
     if (!session || session.pool !== poolOf(source)) return create(mode);
     // A replica lacks the handler's rows, and its pool would refuse nothing.
     const runner = create(hasEnded ? mode : "master");
-    if (session.join) {
+    if (joinOf(session)) {
       holdBackHooks(source, runner);
       nestAfterStart(runner);
     }

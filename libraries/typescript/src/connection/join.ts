@@ -3,10 +3,11 @@
 // Each transaction of the pool becomes a savepoint. A rollback to one undoes everything that was sent after it, so
 // whatever does not run inside a savepoint waits for its end.
 
+import { processWide } from "../copies.ts";
 import { limit } from "../deadline.ts";
 import { Interruption, serverError } from "../failure.ts";
 import { SavedSettings, settingsIn, settingsInDatabase, type Send, type Settings } from "./local-settings.ts";
-import { enteredScope } from "./nesting.ts";
+import { Scope } from "./nesting.ts";
 import { readQuery } from "./queries.ts";
 import { followSavepoints } from "./savepoints.ts";
 import type { Session } from "./session.ts";
@@ -16,32 +17,11 @@ const STALLED =
   "the handler waits for a connection of the joined pool that is idle: end its transaction and release it, " +
   "and inside a transaction use that transaction's own connection";
 
-/** The handler's transaction, or a savepoint in it. The work inside runs one piece at a time, in the order of arrival. */
-export class Scope {
-  readonly parent: Scope | undefined;
-  /** Whether work can still enter. */
-  isOpen = false;
-  #last: Promise<unknown> = Promise.resolve();
+const joins = processWide("joins", new WeakMap<object, Join>());
 
-  constructor(parent?: Scope) {
-    this.parent = parent;
-  }
-
-  inTurn<Result>(work: () => Result | Promise<Result>): Promise<Result> {
-    const result = this.#last.then(work);
-    this.#last = result.catch(() => undefined);
-    return result;
-  }
-
-  /** The innermost open scope in this one that the current code runs in, or else this one. */
-  innermost(): Scope {
-    let found: Scope | undefined;
-    for (let scope = enteredScope(); scope; scope = scope.parent) {
-      if (scope === this) return found ?? this;
-      if (scope.isOpen) found ??= scope;
-    }
-    return this;
-  }
+/** There is one if the session's latest handler has `joinPool`. */
+export function joinOf<Db>(session: Session<Db> | undefined): Join | undefined {
+  return session?.inTurn && joins.get(session);
 }
 
 /** The connection of one handler. */
@@ -59,6 +39,8 @@ export class Join {
   constructor(session: Session<unknown>, db: unknown, send: Send) {
     this.session = session;
     this.send = send;
+    joins.set(session, this);
+    session.inTurn = (start) => this.unlessStalled(this.inTurn(start));
     void session.ended.then(followSavepoints(db, this.#marks));
   }
 

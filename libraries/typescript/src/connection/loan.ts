@@ -9,8 +9,10 @@ import { Interruption } from "../failure.ts";
 import { poolRefusal, running, type RunningHandler } from "../running.ts";
 import { overlay, type Client, type Pool } from "./driver.ts";
 import { wrappedMethods } from "./hooks.ts";
+import { joinOf } from "./join.ts";
 import { joinedClient } from "./joined-client.ts";
 import { overflowPool } from "./overflow.ts";
+import { sessionOf } from "./session.ts";
 
 /** The statements with which an ORM begins and ends its transaction. */
 const FRAME = /^(begin\b|set transaction isolation level |commit$|rollback$)/i;
@@ -39,7 +41,7 @@ export function allowLoans(pools: Pool): void {
       return Promise.resolve(client);
     }
     const { handler, outsideDepth = 0 } = running.getStore() ?? {};
-    if (handler?.session?.pool !== this) return connect.apply(this, args);
+    if (!handler || sessionOf(handler.db)?.pool !== this) return connect.apply(this, args);
     // The socket of a new connection would keep the handler's context, and run other users' callbacks in it.
     const take = (pool: Pool) => running.run(undefined, () => connect.call(pool));
     const connecting =
@@ -57,12 +59,13 @@ export function allowLoans(pools: Pool): void {
 
 /** Gives the connection for code in a handler's context. `take` gives an ordinary one. */
 async function connectIn(handler: RunningHandler, take: () => Promise<Client>): Promise<Client> {
-  const join = handler.session?.join;
+  const session = sessionOf(handler.db);
+  const join = joinOf(session);
   // A joined transaction that is open at the handler's end goes on, together with the work inside it.
   if (join && (!handler.hasEnded || join.root.innermost() !== join.root)) return joinedClient(join);
   if (!handler.hasEnded) throw poolRefusal(handler);
   // Work that the handler has left behind must not miss its rows.
-  await handler.session?.ended;
+  await session?.ended;
   return take();
 }
 

@@ -8,7 +8,35 @@ import { AsyncLocalStorage } from "node:async_hooks";
 import { processWide } from "../copies.ts";
 import { currentHandler } from "../running.ts";
 import { wrappedMethods } from "./hooks.ts";
-import type { Scope } from "./join.ts";
+import { sessionOf } from "./session.ts";
+
+/** The handler's transaction, or a savepoint in it. The work inside runs one piece at a time, in the order of arrival. */
+export class Scope {
+  readonly parent: Scope | undefined;
+  /** Whether work can still enter. */
+  isOpen = false;
+  #last: Promise<unknown> = Promise.resolve();
+
+  constructor(parent?: Scope) {
+    this.parent = parent;
+  }
+
+  inTurn<Result>(work: () => Result | Promise<Result>): Promise<Result> {
+    const result = this.#last.then(work);
+    this.#last = result.catch(() => undefined);
+    return result;
+  }
+
+  /** The innermost open scope in this one that the current code runs in, or else this one. */
+  innermost(): Scope {
+    let found: Scope | undefined;
+    for (let scope = enteredScope(); scope; scope = scope.parent) {
+      if (scope === this) return found ?? this;
+      if (scope.isOpen) found ??= scope;
+    }
+    return this;
+  }
+}
 
 interface Nesting {
   scope: Scope | undefined;
@@ -46,7 +74,7 @@ export function nestCallbacks(object: object, method: string): void {
   const original = owner?.[method];
   if (!owner || !original || wrappedMethods.has(original)) return;
   const wrapper: Method = function (this: unknown, ...args) {
-    if (!currentHandler()?.session?.join) return original.apply(this, args);
+    if (!sessionOf(currentHandler()?.db)?.inTurn) return original.apply(this, args);
     const own: Nesting = { scope: enteredScope(), awaitsBegin: true };
     // A call on an open transaction makes a savepoint, and sends no `begin`.
     const noting = (callback: Method) => (db: unknown) => ((own.awaitsBegin = false), callback(db));

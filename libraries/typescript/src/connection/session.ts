@@ -9,7 +9,6 @@ import { Interruption, isUnavailable, Outage, type ServerError } from "../failur
 import { transactionName } from "./backends.ts";
 import { overlay, type Answer, type Client, type Pool } from "./driver.ts";
 import { endsTransaction } from "./endings.ts";
-import type { Join } from "./join.ts";
 import type { Send } from "./local-settings.ts";
 import { defer, inCallersContext, readQuery, refuse, skip } from "./queries.ts";
 import type { Watch } from "./watch.ts";
@@ -70,8 +69,8 @@ export class Session<Db> {
   readonly ended: Promise<void>;
   /** It is set while handlers share the transaction. */
   screen: Screening | undefined;
-  /** It is set if the handler has `joinPool`. */
-  join: Join | undefined;
+  /** If the handler has `joinPool`, a statement of its `db` waits with this for the end of joined transactions. */
+  inTurn: ((start: () => unknown[]) => Promise<unknown[]>) | undefined;
   readonly #wrap: Wrap<Db>;
   /** The SQLSTATEs that this connection has reported. */
   readonly #reported = new Set<string>();
@@ -151,10 +150,7 @@ export class Session<Db> {
       }
       return this.client.query(...inCallersContext(args));
     };
-    const query = (...args: unknown[]) => {
-      const { join } = this;
-      return join ? defer(args, send, (start) => join.unlessStalled(join.inTurn(start))) : send(...args);
-    };
+    const query = (...args: unknown[]) => (this.inTurn ? defer(args, send, this.inTurn) : send(...args));
     const onRaw = () => isLent && this.screen?.refuse("it takes the insides of its connection");
     const lent = overlay(this.client, { query, release: () => undefined }, onRaw);
     return this.#wrap(lent, async (db) => {
