@@ -132,7 +132,8 @@ async fn upgrade(release: &Path) -> Result<()> {
         ensure_request_is_captured(&shop, reply).await?;
     }
 
-    ensure!(shop.dead_letters(Service::Payments, &json!({})).await?.len() == 1);
+    let dead_letters = shop.dead_letters(Service::Payments, &json!({})).await?;
+    ensure!(dead_letters.len() == 1, "{dead_letters:?}");
     ensure!(shop.mail_letters().await?.len() == before.refused_mails);
     ensure!(shop.order(before.dead_lettered).await?["status"] == "pending");
     for service in ["payments", "notifications"] {

@@ -18,8 +18,15 @@ use super::{Servers, Service, Shop, repository};
 pub const OWNER: &str = "shop";
 /// The folder that nats-server makes in its store directory.
 const JETSTREAM: &str = "jetstream";
-/// Postpones the deadlines of open orders, which have passed since the archive was recorded.
-const PUT_OFF_DEADLINES: &str = "update flow_state set deadline_at = now() + interval '1 hour' where stage = 'open'";
+/// Postpones the deadlines of open orders, which have passed since the archive was recorded. Releases from 0.6.0 on schedule them as
+/// events, and the first ones have no such table.
+const PUT_OFF_DEADLINES: &str = "
+    do $$ begin
+        update flow_state set deadline_at = now() + interval '1 hour' where stage = 'open';
+        if to_regclass('mesh.scheduled') is not null then
+            update mesh.scheduled set due_at = now() + interval '1 hour';
+        end if;
+    end $$";
 
 impl Shop {
     /// Kills every service, stops NATS, and writes a `.tar.gz` with a dump of each database and the JetStream store.
