@@ -112,7 +112,7 @@ enum Task {
     ///
     /// Cargo's registry takes five new crates at once and then one in ten minutes, so a first release takes hours.
     Publish(release::publish::Publish),
-    /// Record the stored data of a release, which later commits are checked against
+    /// Record the stored data of a release, which later commits are checked against, or test a rollout from it
     Released(released::Released),
     /// Lint and type-check the JavaScript, TypeScript and Python
     Scripts,

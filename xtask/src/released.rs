@@ -1,4 +1,4 @@
-//! Records a release's stored data, so that later commits can be checked against it.
+//! Records a release's stored data, so that later commits can be checked against it, and tests a rollout from that release.
 //!
 //! These tests read the recorded data:
 //!
@@ -24,25 +24,31 @@ const PROGRAMS: [&str; 6] = ["shop-under-test", "meshctl", "subscriptions", "che
 const RECORDERS: [(&str, &str); 3] =
     [("system_e2e", "upgrade::"), ("system_libraries", "released::"), ("libraries", "upgrade::")];
 
+/// The test program that runs a release beside today's build.
+pub(crate) const ROLLOUT: &str = "rollout";
+
 /// Arguments of `cargo xtask released`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Released {
-    what: Record,
+    what: Action,
     /// The commit or tag of the release
     commit: String,
 }
 
 #[derive(Debug, Clone, Copy, clap::ValueEnum)]
-enum Record {
-    /// The stores and files that its programs write, and its libraries, as a folder of tests/released-data
+enum Action {
+    /// Record the stores and files that its programs write, and its libraries, as a folder of tests/released-data
     Data,
+    /// Upgrade its shop to today's build, roll it back and upgrade it again, under load
+    Rollout,
 }
 
 impl Released {
     pub(crate) fn run(&self) -> anyhow::Result<()> {
         let release = Release::check_out(&self.commit)?;
         match self.what {
-            Record::Data => record_data(&release),
+            Action::Data => record_data(&release),
+            Action::Rollout => test_rollout(&release),
         }
     }
 }
@@ -54,6 +60,12 @@ fn record_data(release: &Release) -> anyhow::Result<()> {
         tree::run(test.env("RECORD_RELEASE", &release.folder))?;
     }
     crate::routines::record_release(&release.folder)
+}
+
+fn test_rollout(release: &Release) -> anyhow::Result<()> {
+    tree::run(&mut release.cargo(&["build", "--workspace", "--bin=shop-under-test"]))?;
+    let mut test = tree::cargo(&["test", "--workspace", "--test", ROLLOUT, "--", "--nocapture"]);
+    tree::run(test.env("RELEASE_CHECKOUT", &release.folder))
 }
 
 /// The sources of a release.

@@ -47,7 +47,7 @@ impl SystemPrograms {
                 anyhow::ensure!(twin.is_none(), "two packages have a system program `{name}`: rename one");
             } else {
                 anyhow::ensure!(
-                    is_quick || crate::pre_release::TEST_PROGRAMS.contains(&name),
+                    is_quick || crate::pre_release::TEST_PROGRAMS.contains(&name) || name == crate::released::ROLLOUT,
                     "no command runs the test program `{name}`: call it `{PREFIX}{name}`, or remove its `test = false`"
                 );
             }
@@ -128,7 +128,9 @@ mod tests {
             tree::output(&mut runner).unwrap() == "1\n"
         };
         assert!(is_patient("debug/build/mesh/0123/out/runtime-0123"));
-        for name in crate::pre_release::TEST_PROGRAMS.into_iter().chain(["system_e2e", "promises"]) {
+        for name in
+            crate::pre_release::TEST_PROGRAMS.into_iter().chain(["system_e2e", "promises", crate::released::ROLLOUT])
+        {
             assert!(!is_patient(&format!("debug/build/mesh/0123/out/{name}-0123")), "{name}");
         }
         assert!(!is_patient("debug/meshctl"));
