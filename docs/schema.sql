@@ -44,6 +44,12 @@ create table mesh.cron (
     -- The latest missed runs that were too many to be made up
     omission text,
     omitted_at timestamp with time zone,
+    -- The deliveries of the latest run to the service itself, until they have finished
+    deliveries jsonb,
+    -- Set by a build that lacks the schedule, and cleared by one that has it
+    undeclared_at timestamp with time zone,
+    -- The time that the schedule had reached when the clock was last set back
+    set_back_from timestamp with time zone,
     constraint cron_pkey PRIMARY KEY (name)
 );
 
@@ -251,13 +257,18 @@ create table mesh.idempotency (
     headers text not null,
     body bytea not null,
     created_at timestamp with time zone not null default now(),
-    -- Digest of the key, the context and the user; empty when an older build wrote the row, which then holds for every caller
+    -- A tilde and a digest of the caller, or an asterisk for a caller without a name; anything else is from 0.6.0 or earlier
     scope text not null default ''::text,
-    -- Salted digest of the secrets of the request, and of its credentials unless it had a user
+    -- Salted digest of the secrets and credentials of a request to 0.6.0
     credentials text,
+    -- Nonce, ciphertext and tag of the reply in AES-256-GCM; without it, a repeat gets the status, headers and body
+    encrypted_reply bytea,
     constraint idempotency_pkey PRIMARY KEY (operation, key, scope)
 );
 CREATE INDEX idempotency_created_at ON mesh.idempotency USING btree (created_at);
+CREATE INDEX idempotency_named ON mesh.idempotency USING btree ((((operation || ' '::text) || key))) WHERE ("left"(scope, 1) = '~'::text);
+CREATE INDEX idempotency_older ON mesh.idempotency USING btree ((((operation || ' '::text) || key))) WHERE ("left"(scope, 1) <> ALL (ARRAY['*'::text, '~'::text]));
+CREATE TRIGGER idempotency_refuses_used_key BEFORE INSERT ON mesh.idempotency FOR EACH ROW WHEN (((NOT starts_with(new.key, 'restored '::text)) AND (new.fingerprint <> '\x'::bytea))) EXECUTE FUNCTION mesh.refuse_used_key();
 
 -- Settled deliveries; a repeat is a no-op
 create table mesh.inbox (
@@ -499,14 +510,16 @@ create table mesh.saga_state (
     key text not null,
     -- Null stands for the default state, while the first step holds the lock
     state json,
-    -- The version of the type that wrote the state
+    -- The version of the type that wrote the state; negated once its personal fields have expired
     version integer not null default 1,
     -- How many steps have run on the state
     steps bigint not null default 0,
-    -- Null until the saga ends. Then its last step or last scheduled event, from which retention counts
+    -- Null until the saga ends. Then its last step or last scheduled event, and infinity once it was examined for personal fields
     quiet_from timestamp with time zone,
     -- Of an ended saga: the subscribers whose dead letters may concern it under another key
     keyed_by_field text[],
+    -- The flow of its last step, by which an erasure finds it; null if 0.6.0 or an earlier release has run that step
+    flow_id uuid,
     constraint saga_state_pkey PRIMARY KEY (saga, key)
 );
 CREATE INDEX saga_state_quiet_from ON mesh.saga_state USING btree (quiet_from) WHERE (quiet_from IS NOT NULL);

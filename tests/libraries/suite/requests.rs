@@ -2,6 +2,7 @@
 
 use futures_util::future::join_all;
 use rig::execute;
+use sagamesh::clock::{Clock, System};
 use serde_json::{Value, json};
 
 use super::deliveries::Pause;
@@ -80,7 +81,7 @@ pub(super) async fn a_key_belongs_to_its_caller_and_no_secret_is_stored(probe: &
     assert_eq!(withheld.body["type"], "urn:mesh:problem:reply-withheld");
     probe.until_stored("guessable", DONE_ONCE).await;
 
-    let key = uuid::Uuid::new_v4().to_string();
+    let key = System.draw_id().to_string();
     let with_secret = |password| json!({ "id": "with-secret", "how": "ok", "password": password });
     for (status, password) in [(202, "hush"), (202, "hush"), (422, "hush!")] {
         replica.expect(status, "/work", &[("idempotency-key", &key)], with_secret(password)).await;

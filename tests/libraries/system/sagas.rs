@@ -1,6 +1,7 @@
 //! The probe's saga `order`, a join of two parts with a deadline, and its cron schedule.
 
 use rig::{PATIENCE, execute, json_in, observer};
+use sagamesh::clock::{Clock, System};
 use sagamesh_testkit::wait;
 use serde_json::{Value, json};
 
@@ -195,7 +196,7 @@ async fn two_replicas_share_sagas_requests_and_cron() {
     let count = std::cell::Cell::new(0);
     let shared = wait::until("steps on both replicas", PATIENCE, || async {
         let id = format!("order-{}", count.replace(count.get() + 1));
-        let key = uuid::Uuid::new_v4().to_string();
+        let key = System.draw_id().to_string();
         let key = [("idempotency-key", key.as_str())];
         let order = json!({ "id": id, "phone": "", "wait_ms": 600_000 });
         for replica in [&first, &second] {

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use futures_util::future::join_all;
 use reqwest::{Response, StatusCode};
+use sagamesh::clock::{Clock, System};
 use serde_json::{Value, json};
 
 use crate::shop::{KEY, Shop, problem};
@@ -78,7 +79,7 @@ async fn a_concurrent_repeat_gets_409_with_retry_after() {
 async fn concurrent_requests_with_one_key_have_one_effect() {
     let shop = Shop::open().await;
     for _ in 0..10 {
-        let key = uuid::Uuid::new_v4().to_string();
+        let key = System.draw_id().to_string();
         let responses = join_all((0..12).map(|_| shop.add("/tallies/a", &key).send())).await;
         let mut outcomes = BTreeMap::new();
         for response in responses {
@@ -165,7 +166,7 @@ async fn a_key_belongs_to_its_caller_and_no_secret_is_stored() {
     }
     assert_eq!(shop.value("a").await, 7);
 
-    let key = uuid::Uuid::new_v4().to_string();
+    let key = System.draw_id().to_string();
     for is_replayed in [false, true] {
         let expected = (200, is_replayed, json!({ "api_key": "hush-key" }));
         assert_eq!(sign_up(&shop, "vault", &key, &[], "hush-5").await, expected);

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use events::{InventoryReserved, OrderCancelled, OrderCreated, StockLine};
 use reqwest::{Response, StatusCode};
+use sagamesh::clock::{Clock, System};
 use sagamesh::testing::TestBed;
 use sagamesh_testkit::TestDatabase;
 use serde_json::{Value, json};
@@ -114,7 +115,7 @@ async fn any_request_body_succeeds_or_gets_a_client_error() {
 #[tokio::test]
 async fn a_repeated_key_places_one_order() {
     let (_database, bed, caller) = served().await;
-    let key = uuid::Uuid::new_v4().to_string();
+    let key = System.draw_id().to_string();
     let send = |body: Value| caller.request("POST", "/orders").header("idempotency-key", &key).json(&body).send();
     let first = send(draft()).await.unwrap();
     assert!(!first.headers().contains_key("idempotency-replayed"));

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use reqwest::{Response, StatusCode};
+use sagamesh::clock::{Clock, System};
 use sagamesh::testing::TestBed;
 use sagamesh_testkit::TestDatabase;
 use serde_json::{Value, json};
@@ -89,7 +90,7 @@ async fn deposits_add_up_and_their_key_counts_once() {
     let (_database, _bed, caller) = served().await;
     open(&caller).await;
     assert_eq!(post(&caller, &deposits(), json!({ "amount": 500 }), StatusCode::OK).await["balance"], 500);
-    let key = uuid::Uuid::new_v4().to_string();
+    let key = System.draw_id().to_string();
     for _ in 0..3 {
         let request =
             caller.request("POST", &deposits()).header("idempotency-key", &key).json(&json!({ "amount": 250 }));

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use sagamesh::clock::{Clock, System};
 use sagamesh::prelude::*;
 use sagamesh::testing::TestBed;
 use sagamesh_testkit::TestDatabase;
@@ -245,7 +246,7 @@ async fn a_tenant_waits_for_its_payment_which_ends_the_deadline() -> anyhow::Res
     tokio::spawn(axum::serve(listener, bed.router()?).into_future());
     let body = json!({ "trip_id": Uuid::from_u128(2), "cents": 900 });
     let post = |path: &str| reqwest::Client::new().post(format!("http://{address}{path}")).json(&body);
-    let key = Uuid::new_v4().to_string();
+    let key = System.draw_id().to_string();
     let pay = || post("/payments").header("x-tenant", "acme").header("idempotency-key", &key);
 
     assert_eq!(post("/webhooks/paid").send().await?.status(), 409);

@@ -1,5 +1,6 @@
 //! A tenant in the context, used for row-level security. `docs/guides/requests.md` links to it.
 
+use sagamesh::clock::{Clock, System};
 use sagamesh::prelude::*;
 use uuid::Uuid;
 
@@ -63,7 +64,7 @@ async fn a_tenant_waits_for_its_report() -> anyhow::Result<()> {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await?;
     let url = format!("http://{}/reports", listener.local_addr()?);
     tokio::spawn(axum::serve(listener, bed.router()?).into_future());
-    let key = uuid::Uuid::new_v4().to_string();
+    let key = System.draw_id().to_string();
     let request = |tenant| reqwest::Client::new().post(&url).header("idempotency-key", &key).header("x-tenant", tenant);
 
     assert_eq!(request("a b").send().await?.status(), 400);
