@@ -94,8 +94,8 @@ declare
     -- Recovery has only the digest too, and has always stored it under this prefix.
     stored_key constant text := 'restored ' || key_digest;
     scope      constant text := coalesce('~' || mesh.digest(convert_to(salt || chr(30) || nullif(caller, ''), 'UTF8')), '*');
-    old_scope  constant text := mesh.digest(convert_to(salt || chr(31) || old_caller, 'UTF8'));
     is_random  constant boolean := mesh.is_random_uuid(key);
+    old_scope  text;
     is_locked  boolean;
     is_stored  boolean := true;
     is_same    boolean;
@@ -103,13 +103,12 @@ declare
 begin
     digest := concat_ws('.', key_digest, request, scope, '');
     keeps_reply := is_random or scope <> '*';
-    -- The last lock of each branch keeps out 0.6.0.
     if scope = '*' then
+        -- The second lock is the one that 0.6.0 takes.
         is_locked := pg_try_advisory_xact_lock(hashtextextended(stored_key, 0)) and pg_try_advisory_xact_lock(hashtextextended(salt, 0));
     else
         is_locked := pg_try_advisory_xact_lock_shared(hashtextextended(stored_key, 0))
-                     and pg_try_advisory_xact_lock(hashtextextended(scope, 0))
-                     and pg_try_advisory_xact_lock_shared(hashtextextended(old_scope, 0));
+                     and pg_try_advisory_xact_lock(hashtextextended(scope, 0));
     end if;
     if not is_locked then
         outcome := 'in_progress';
@@ -135,14 +134,14 @@ begin
         is_same := stored.fingerprint = convert_to(request, 'UTF8');
         is_own := keeps_reply and (stored.scope = scope or stored.scope = '*' and is_random);
     else
+        old_scope := mesh.digest(convert_to(salt || chr(31) || old_caller, 'UTF8'));
         select i.* into stored from mesh.idempotency i
         where i.operation || ' ' || i.key = any (array[operation || ' ' || key, operation || ' ' || stored_key])
           and left(i.scope, 1) not in ('*', '~')
         order by i.scope = old_scope desc;
         if not found then
-            -- Only `serializable` notices by itself that 0.6.0 has stored the key since the snapshot.
             if current_setting('transaction_isolation') = 'repeatable read' then
-                perform mesh.confirm_new_key(operation, key, old_scope);
+                perform mesh.mark_idempotency_key(operation, stored_key);
             end if;
             outcome := 'fresh';
             return;
@@ -232,8 +231,8 @@ declare
     stored_key constant text := 'restored ' || mesh.digest(convert_to(concat_ws(chr(31), 'mesh/http', new.operation, new.key), 'UTF8'));
 begin
     perform pg_advisory_xact_lock(hashtextextended(stored_key, 0));
-    if mesh.has_one_snapshot() then
-        perform mesh.probe_idempotency_key(new.operation, stored_key, array['*']);
+    if current_setting('transaction_isolation') = 'repeatable read' then
+        perform mesh.mark_idempotency_key(new.operation, stored_key);
     end if;
     if exists (select from mesh.idempotency i
                where i.operation = new.operation and i.key = stored_key and left(i.scope, 1) in ('*', '~')) then
@@ -242,6 +241,17 @@ begin
     return new;
 end
 $$;
+
+create or replace function mesh.mark_idempotency_key(operation text, stored_key text) returns void language plpgsql
+set search_path = pg_catalog, pg_temp as $$
+#variable_conflict use_variable
+begin
+    insert into mesh.idempotency (operation, key, scope, fingerprint, root_id, status, headers, body)
+    values (operation, stored_key || ' mark', '*', '', gen_random_uuid(), 410, '[]', '')
+    on conflict do nothing;
+end
+$$;
+grant execute on routine mesh.mark_idempotency_key(text,text) to public;
 
 create or replace function mesh.claim_scoped_key(
     operation text, header text, fingerprint bytea, caller text, credentials text, out key text, out digest text, out answer text)
@@ -891,6 +901,30 @@ return (mesh.letters(name) ~ 'passw|passphrase|passcode|passport|pwd|secret|cred
         or mesh.words(name) ~ '(token|otp)(hash|digest)?\y|\y(auth|cards?|cookies?|ibans?|jwt|pan|pass|pins?|pw|ssn)\y')
        and mesh.words(name) !~ '\y(amount|at|balance|brand|count|id|method|on|state|status|type) *$'
        or mesh.letters(name) ~ '(national|secret|tax)id$';
+
+create or replace function mesh.names_secret_number(name text) returns boolean language sql immutable
+return mesh.words(name) ~ '\y(number|code) *$' or mesh.names_secret(substring(mesh.words(name) from '([a-z]+) *$'));
+grant execute on routine mesh.names_secret_number(text) to public;
+
+create or replace function mesh.without_secrets(document jsonb, field text, events jsonb) returns jsonb language plpgsql stable as $$
+begin
+    if jsonb_typeof(document) = 'object' and document <> '{}' then
+        return (select jsonb_object_agg(key, case when secret is not null and jsonb_typeof(value) = 'number' and mesh.names_secret_number(key)
+                                                  then '0' else mesh.without_secrets(value, secret, events) end)
+                from jsonb_each(document), coalesce(field, case when mesh.names_secret(key) then key end) as secret);
+    elsif jsonb_typeof(document) = 'array' and document <> '[]' then
+        return (select jsonb_agg(mesh.without_secrets(value, field, events) order by ordinality)
+                from jsonb_array_elements(document) with ordinality);
+    elsif field is null or jsonb_typeof(document) <> 'string' then
+        return document;
+    elsif mesh.names_password(field) then
+        return '"redacted"';
+    elsif jsonb_path_exists(events, 'strict $.** ? (@ == $secret)', jsonb_build_object('secret', document)) then
+        return document;
+    end if;
+    return to_jsonb(mesh.stand_in(document #>> '{}'));
+end
+$$;
 
 create or replace function mesh.declaration_problem(event_type text, emitter text, body json) returns text language plpgsql stable as $$
 declare

@@ -29,8 +29,8 @@ declare
     -- Recovery has only the digest too, and has always stored it under this prefix.
     stored_key constant text := 'restored ' || key_digest;
     scope      constant text := coalesce('~' || mesh.digest(convert_to(salt || chr(30) || nullif(caller, ''), 'UTF8')), '*');
-    old_scope  constant text := mesh.digest(convert_to(salt || chr(31) || old_caller, 'UTF8'));
     is_random  constant boolean := mesh.is_random_uuid(key);
+    old_scope  text;
     is_locked  boolean;
     is_stored  boolean := true;
     is_same    boolean;
@@ -38,13 +38,12 @@ declare
 begin
     digest := concat_ws('.', key_digest, request, scope, '');
     keeps_reply := is_random or scope <> '*';
-    -- The last lock of each branch keeps out 0.6.0.
     if scope = '*' then
+        -- The second lock is the one that 0.6.0 takes.
         is_locked := pg_try_advisory_xact_lock(hashtextextended(stored_key, 0)) and pg_try_advisory_xact_lock(hashtextextended(salt, 0));
     else
         is_locked := pg_try_advisory_xact_lock_shared(hashtextextended(stored_key, 0))
-                     and pg_try_advisory_xact_lock(hashtextextended(scope, 0))
-                     and pg_try_advisory_xact_lock_shared(hashtextextended(old_scope, 0));
+                     and pg_try_advisory_xact_lock(hashtextextended(scope, 0));
     end if;
     if not is_locked then
         outcome := 'in_progress';
@@ -70,14 +69,14 @@ begin
         is_same := stored.fingerprint = convert_to(request, 'UTF8');
         is_own := keeps_reply and (stored.scope = scope or stored.scope = '*' and is_random);
     else
+        old_scope := mesh.digest(convert_to(salt || chr(31) || old_caller, 'UTF8'));
         select i.* into stored from mesh.idempotency i
         where i.operation || ' ' || i.key = any (array[operation || ' ' || key, operation || ' ' || stored_key])
           and left(i.scope, 1) not in ('*', '~')
         order by i.scope = old_scope desc;
         if not found then
-            -- Only `serializable` notices by itself that 0.6.0 has stored the key since the snapshot.
             if current_setting('transaction_isolation') = 'repeatable read' then
-                perform mesh.confirm_new_key(operation, key, old_scope);
+                perform mesh.mark_idempotency_key(operation, stored_key);
             end if;
             outcome := 'fresh';
             return;
@@ -175,14 +174,26 @@ declare
     stored_key constant text := 'restored ' || mesh.digest(convert_to(concat_ws(chr(31), 'mesh/http', new.operation, new.key), 'UTF8'));
 begin
     perform pg_advisory_xact_lock(hashtextextended(stored_key, 0));
-    if mesh.has_one_snapshot() then
-        perform mesh.probe_idempotency_key(new.operation, stored_key, array['*']);
+    if current_setting('transaction_isolation') = 'repeatable read' then
+        perform mesh.mark_idempotency_key(new.operation, stored_key);
     end if;
     if exists (select from mesh.idempotency i
                where i.operation = new.operation and i.key = stored_key and left(i.scope, 1) in ('*', '~')) then
         raise query_canceled using message = 'a newer build has done a request with this Idempotency-Key, and only it can answer a repeat';
     end if;
     return new;
+end
+$$;
+
+-- In `repeatable read`, neither build sees a key that the other has stored since its snapshot. So both write this row, and the later one
+-- fails with a serialization failure. `serializable` notices the conflict by itself.
+create or replace function mesh.mark_idempotency_key(operation text, stored_key text) returns void language plpgsql
+set search_path = pg_catalog, pg_temp as $$
+#variable_conflict use_variable
+begin
+    insert into mesh.idempotency (operation, key, scope, fingerprint, root_id, status, headers, body)
+    values (operation, stored_key || ' mark', '*', '', gen_random_uuid(), 410, '[]', '')
+    on conflict do nothing;
 end
 $$;
 

@@ -79,7 +79,30 @@ async fn no_snapshot_hides_a_stored_reply_from_a_request() {
         let mut again = begin(pool, level).await;
         assert_eq!(call(&mut again, REQUEST, request(key)).await.unwrap()["replayed"], true);
     }
-    assert_eq!(count(pool, "select count(*) from mesh.idempotency").await, 2);
+    assert_eq!(count(pool, "select count(*) from mesh.idempotency where status = 204").await, 2);
+}
+
+/// Runs a request of this build, or one of a library of 0.6.0. The two builds have different names for its caller.
+async fn request_once(mut tx: PgTransaction<'_>, key: &str, is_old: bool) -> Result<(), String> {
+    let mut request = request(key);
+    request["user_id"] = json!(if is_old { "5" } else { "acme/5" });
+    request["credentials"] = json!(is_old.then_some(""));
+    call(&mut tx, REQUEST, request).await?;
+    call(&mut tx, APPLY, json!({ "effects": [[]], "reply": { "status": 204 } })).await?;
+    tx.commit().await.map_err(|error| error.to_string())
+}
+
+#[tokio::test]
+async fn no_snapshot_hides_a_key_of_the_other_build() {
+    let database = database().await;
+    for (index, level) in LEVELS.into_iter().enumerate() {
+        for is_old_first in [true, false] {
+            let key = format!("{index}-{is_old_first}");
+            let late = begin(database.pool(), level).await;
+            request_once(begin(database.pool(), level).await, &key, is_old_first).await.unwrap();
+            assert_conflict(request_once(late, &key, !is_old_first).await);
+        }
+    }
 }
 
 #[tokio::test]
