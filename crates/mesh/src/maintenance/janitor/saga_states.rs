@@ -31,12 +31,14 @@ impl PersonalFields {
         }
         let (mut sagas, mut keys, mut step_counts, mut states) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
         let mut bytes = 0;
-        // A state stays whole while a dead letter of its key waits for an operator.
+        // A state stays whole while a dead letter that may concern it waits for an operator.
         let mut due = sqlx::query!(
             r#"
             select saga, key, steps, state::text as "state!" from mesh.saga_state s
             where quiet_from < now() - make_interval(secs => $1) and state is not null
-              and not exists (select from mesh.dead_letter d where d.partition_key = s.key and d.state <> 'discarded')
+              and not exists (
+                  select from mesh.dead_letter d
+                  where d.state <> 'discarded' and (d.partition_key = any (mesh.spellings(s.key)) or d.subscriber = any (s.keyed_by_field)))
             order by quiet_from limit $2
             "#,
             seconds,

@@ -183,11 +183,16 @@ async fn the_personal_fields_of_an_ended_saga_expire_and_a_late_event_is_then_a_
         let lost = ParcelLost { claim: claim.to_owned(), name: name.to_owned(), street: name.to_lowercase() };
         bed.deliver(&lost).await.unwrap().remove(0).1
     };
-    for (claim, name) in [("cleared", ""), ("old", "Ann"), ("open", "Bo"), ("recent", "Cy")] {
+    for (claim, name) in [("cleared", ""), ("old", "Ann"), ("open", "Bo"), ("recent", "Cy"), ("waiting", "Ed")] {
         report(claim, name).await;
     }
     execute(pool, "update mesh.saga_state set quiet_from = quiet_from - interval '25 hours' where key <> 'recent'")
         .await;
+    let waiting = "update mesh.saga_state set keyed_by_field = '{by-field}' where key = 'waiting';
+                   insert into mesh.dead_letter (subscriber, event_id, event_type, partition_key, state, reason, detail, attempts,
+                                                 subject, headers, payload, stream_sequence, build)
+                   values ('by-field', gen_random_uuid(), 't', 'another key', 'dead', 'rejected', '', 1, 's', '[]', '', 1, 'b')";
+    execute(pool, waiting).await;
 
     let janitor = world.run(service().saga::<Claim>()).await;
     world.until_count("select count(*) from mesh.saga_state where quiet_from = 'infinity'", 2).await;
@@ -198,6 +203,7 @@ async fn the_personal_fields_of_an_ended_saga_expire_and_a_late_event_is_then_a_
         r#"old {"is_paid":true}"#,
         r#"open {"name":"Bo","street":"bo","is_paid":false}"#,
         r#"recent {"name":"Cy","street":"cy","is_paid":true}"#,
+        r#"waiting {"name":"Ed","street":"ed","is_paid":true}"#,
     ];
     assert_eq!(states, expected);
     assert_eq!(Claim::load(pool, "old").await.unwrap(), Some(Claim { is_paid: true, ..Claim::default() }));
@@ -207,5 +213,5 @@ async fn the_personal_fields_of_an_ended_saga_expire_and_a_late_event_is_then_a_
         count(pool, "select count(*) from mesh.dead_letter where detail ~ 'personal fields have expired'").await,
         1
     );
-    assert_eq!(count(pool, "select count(flow_id) from mesh.saga_state").await, 4, "`erase` finds a state by its flow");
+    assert_eq!(count(pool, "select count(flow_id) from mesh.saga_state").await, 5, "`erase` finds a state by its flow");
 }
