@@ -21,6 +21,10 @@ return (mesh.letters(name) ~ 'passw|passphrase|passcode|passport|pwd|secret|cred
        and mesh.words(name) !~ '\y(amount|at|balance|brand|count|id|method|on|state|status|type) *$'
        or mesh.letters(name) ~ '(national|secret|tax)id$';
 
+-- Whether a number in a secret field is the secret itself, as in `pin` and `card_number`, and no count or price, as in `pin_attempts`.
+create or replace function mesh.names_secret_number(name text) returns boolean language sql immutable
+return mesh.words(name) ~ '\y(number|code) *$' or mesh.names_secret(substring(mesh.words(name) from '([a-z]+) *$'));
+
 -- A text that fits the secret's column, and keeps a unique one unique. A short secret could be found from its hash.
 create or replace function mesh.stand_in(secret text) returns text language sql stable
 return case when mesh.parse_uuid(secret) is not null then left(encode(sha256(convert_to(secret, 'UTF8')), 'hex'), 32)::uuid::text
@@ -31,8 +35,9 @@ return case when mesh.parse_uuid(secret) is not null then left(encode(sha256(con
 create or replace function mesh.without_secrets(document jsonb, field text, events jsonb) returns jsonb language plpgsql stable as $$
 begin
     if jsonb_typeof(document) = 'object' and document <> '{}' then
-        return (select jsonb_object_agg(key, mesh.without_secrets(value, coalesce(field, case when mesh.names_secret(key) then key end), events))
-                from jsonb_each(document));
+        return (select jsonb_object_agg(key, case when secret is not null and jsonb_typeof(value) = 'number' and mesh.names_secret_number(key)
+                                                  then '0' else mesh.without_secrets(value, secret, events) end)
+                from jsonb_each(document), coalesce(field, case when mesh.names_secret(key) then key end) as secret);
     elsif jsonb_typeof(document) = 'array' and document <> '[]' then
         return (select jsonb_agg(mesh.without_secrets(value, field, events) order by ordinality)
                 from jsonb_array_elements(document) with ordinality);

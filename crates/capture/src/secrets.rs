@@ -126,6 +126,9 @@ impl Secrets {
             (Value::Object(fields), _) => {
                 for (name, value) in fields {
                     let field = field.or_else(|| self.is_secret(name).then_some(name.as_str()));
+                    if field.is_some() && value.is_number() && names_secret_number(name) {
+                        *value = 0.into();
+                    }
                     self.replace_texts(value, field, replace);
                 }
             }
@@ -213,6 +216,14 @@ fn is_credential(name: &str) -> bool {
     has_term && !only_describes || SECRET_IDS.iter().any(|id| letters.ends_with(id))
 }
 
+/// Whether a number in a secret field is the secret itself, as in `pin` and `card_number`, and no count or price, as in `pin_attempts`.
+fn names_secret_number(name: &str) -> bool {
+    words(name)
+        .split_whitespace()
+        .next_back()
+        .is_some_and(|last| matches!(last, "number" | "code") || is_credential(last))
+}
+
 /// The words of a name in any case style, in lower case and separated by spaces: `newPINCode` has `new pin code`.
 fn words(name: &str) -> String {
     let bytes = name.as_bytes();
@@ -235,4 +246,22 @@ fn ends_with_any(letters: &str, endings: &[&str]) -> bool {
 
 fn letters(name: &str) -> String {
     name.chars().filter(char::is_ascii_alphabetic).map(|letter| letter.to_ascii_lowercase()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_secret_number_becomes_zero_and_a_count_stays() {
+        let mut row =
+            json!({ "user_pin": 1234, "card": { "number": 4242, "year": 2030 }, "pin_attempts": 2, "number": 7 });
+        Secrets::default().replace_texts(&mut row, None, &|_, text| text.to_owned());
+        assert_eq!(
+            row,
+            json!({ "user_pin": 0, "card": { "number": 0, "year": 2030 }, "pin_attempts": 2, "number": 7 })
+        );
+    }
 }

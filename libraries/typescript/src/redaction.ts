@@ -6,7 +6,8 @@ import { isObject } from "./json.ts";
 const REDACTED = "[redacted]";
 const MASKED = "[masked]";
 const SECRET_NAME =
-  "(?:passw(?:or)?d|passphrase|secret|credentials?|authorization|token|(?:api|access|secret|private).?key)";
+  "(?:passw(?:or)?d|passphrase|secret|credentials?|authorization|token|(?:api|access|secret|private).?key" +
+  "|cv[cv]2?|(?:\\b|_)(?:pin|otp|iban|ssn)|(?:card|account).?number)";
 /** The text after the first group of each pattern is redacted. */
 const SECRETS = [
   // A refused row, and the parameters of its statement.
@@ -21,7 +22,7 @@ const SECRETS = [
   /(NAME\\?["']?\s*[:=]\s*\\?')[^']+/,
   /(NAME=)[^\s&"',;)]+/,
   // After a colon, a plain word is the rest of a sentence.
-  /(NAME(?: provided)?: )[^\s"',;)]*[\d_-][^\s"',;)]*/,
+  /(NAME["']?(?: provided)?: )[^\s"',;)]*[\d_-][^\s"',;)]*/,
 ].map(({ source }) => new RegExp(source.replace("NAME", SECRET_NAME), "gi"));
 const SECRET_VARIABLE = /(?:passw(?:or)?d|passphrase|secret|credentials?|tokens?|key)$/i;
 const MAIL_ADDRESS = /(?<![\p{L}\w.+-])[\p{L}\w.+-]+@(?:[\p{L}\w-]+\.)+[a-z]{2,}/giu;

@@ -13,8 +13,10 @@ const REDACTED: &str = "[redacted]";
 /// Stands for a value that a log must not have.
 pub(crate) const MASKED: &str = "[masked]";
 
-const SECRET_NAME: &str =
-    r"(?:passw(?:or)?d|passphrase|secret|credentials?|authorization|token|(?:api|access|secret|private).?key)";
+const SECRET_NAME: &str = concat!(
+    r"(?:passw(?:or)?d|passphrase|secret|credentials?|authorization|token|(?:api|access|secret|private).?key",
+    r"|cv[cv]2?|(?:\b|_)(?:pin|otp|iban|ssn)|(?:card|account).?number)"
+);
 /// A shorter value of a variable is more likely a setting, and would be found in other words.
 const SECRET_BYTES_MIN: usize = 8;
 
@@ -33,7 +35,7 @@ static SECRETS: LazyLock<Vec<Regex>> = LazyLock::new(|| {
         r#"(NAME\\?["']?\s*[:=]\s*\\?')[^']+"#,
         r#"(NAME=)[^\s&"',;)]+"#,
         // After a colon, a plain word is the rest of a sentence.
-        r#"(NAME(?: provided)?: )[^\s"',;)]*[\d_-][^\s"',;)]*"#,
+        r#"(NAME["']?(?: provided)?: )[^\s"',;)]*[\d_-][^\s"',;)]*"#,
     ];
     patterns.iter().map(|pattern| compiled(&pattern.replace("NAME", SECRET_NAME))).collect()
 });

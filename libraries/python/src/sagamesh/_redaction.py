@@ -13,7 +13,8 @@ from urllib.parse import quote
 _REDACTED = "[redacted]"
 _MASKED = "[masked]"
 _SECRET_NAME = (
-    r"(?:passw(?:or)?d|passphrase|secret|credentials?|authorization|token|(?:api|access|secret|private).?key)"
+    r"(?:passw(?:or)?d|passphrase|secret|credentials?|authorization|token|(?:api|access|secret|private).?key"
+    r"|cv[cv]2?|(?:\b|_)(?:pin|otp|iban|ssn)|(?:card|account).?number)"
 )
 # The text after the first group of each pattern is redacted.
 _SECRETS = [
@@ -31,7 +32,7 @@ _SECRETS = [
         r"""(NAME\\?["']?\s*[:=]\s*\\?')[^']+""",
         r"""(NAME=)[^\s&"',;)]+""",
         # After a colon, a plain word is the rest of a sentence.
-        r"""(NAME(?: provided)?: )[^\s"',;)]*[\d_-][^\s"',;)]*""",
+        r"""(NAME["']?(?: provided)?: )[^\s"',;)]*[\d_-][^\s"',;)]*""",
     )
 ]
 _SECRET_VARIABLE = re.compile(r"(?:passw(?:or)?d|passphrase|secret|credentials?|tokens?|key)$", re.IGNORECASE)

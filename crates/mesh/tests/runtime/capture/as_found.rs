@@ -144,3 +144,13 @@ async fn the_record_knows_a_secret_as_a_capture_does_and_keeps_one_that_an_event
         assert_eq!(recorded[&name], expected, "{name}");
     }
 }
+
+#[tokio::test]
+async fn a_secret_number_becomes_zero_and_a_count_stays() {
+    let database = database().await;
+    let row = json!({ "user_pin": 1234, "card": { "number": 4242, "year": 2030 }, "pin_attempts": 2, "number": 7 });
+    let expected = json!({ "user_pin": 0, "card": { "number": 0, "year": 2030 }, "pin_attempts": 2, "number": 7 });
+    let record = sqlx::query_scalar("select mesh.without_secrets($1, null, '[]')").bind(&row);
+    let recorded: Value = record.fetch_one(database.pool()).await.unwrap();
+    assert_eq!(recorded, expected);
+}
