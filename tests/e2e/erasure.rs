@@ -113,7 +113,7 @@ fn an_erased_value_is_in_no_store_and_nothing_brings_it_back() -> Result<()> {
         let of_bob = holders(&shop, bob).await?;
 
         shop.mails()?.refuse(Some(&format!("550 no mailbox {ann}")))?;
-        let request = order_request(ann, "EUR", &[(&sku, 1, 100)]).key("the-order-of-ann");
+        let request = order_request(ann, "EUR", &[(&sku, 1, 100)]).key(shop.next_key());
         shop.ends(shop.accepted(&shop.settle(&request).await?)?, End::Confirmed).await?;
         let order = shop.stranger();
         let body = json!({ "reason": [ann] }).to_string();
