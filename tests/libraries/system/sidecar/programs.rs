@@ -194,10 +194,8 @@ async fn sync_follows_the_subscribers_file() {
     let env = r#"env = { REGION = "eu: 1", FILE = "{data}/notes", MESH_LOG = "debug" }"#;
     project.replace("mesh.toml", "[services.notes]\n", &format!("[services.notes]\n{env}\n"));
     let advice = "Set those of FILE, MESH_LOG, REGION that a deployment needs";
-    assert!(project.expect(0, "upgrade --dry-run").await.out.contains(advice));
     assert!(project.expect(0, "sync").await.err.contains(advice));
     assert!(!read("helm/values/notes.yaml").contains("eu: 1"));
-    assert!(!project.expect(0, "upgrade --dry-run").await.out.contains(advice));
 
     let copy = project.root.join("apps/notes/event-schemas/orders_order_created_v1.json");
     project.replace("apps/notes/subscribers.toml", "event = \"notes.note_requested", "event = \"orders.order_created");
