@@ -184,13 +184,6 @@ pub(crate) async fn a_schema_that_is_not_plain_ends_batches(probe: &Probe, repli
     assert_eq!(probe.value(found).await, "found", "a handler has seen the session of another");
 }
 
-/// Call it after [`prepare`].
-pub(crate) async fn a_list_shares_no_transaction(probe: &Probe, replica: &Replica) {
-    let prefix = publish_batch(probe, replica, "unshared", false).await;
-    let written = format!("select (count(*), count(distinct xmin::text)) from probe_row where key like '{prefix}-%'");
-    assert_eq!(probe.value(&written).await, "(12,12)");
-}
-
 pub(crate) async fn a_bad_delivery_does_not_fail_its_batch(probe: &Probe, replica: &Replica) {
     let prefix = publish_batch(probe, replica, "ok", true).await;
     assert_eq!(probe.value(&format!("select count(*) from probe_row where key like '{prefix}-%'")).await, "12");

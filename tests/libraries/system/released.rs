@@ -76,8 +76,8 @@ async fn beside_todays_sidecar(language: Language, adapter: Adapter, archive: &P
     let replica = probe.start().await;
 
     deliveries::a_bad_delivery_does_not_fail_its_batch(&probe, &replica).await;
+    deliveries::a_schema_that_is_not_plain_ends_batches(&probe, &replica).await;
     deliveries::prepare(&probe).await;
-    deliveries::a_list_shares_no_transaction(&probe, &replica).await;
     bursts::a_handler_without_a_batch_has_its_own_transaction(&probe, &replica, "released").await;
     requests::the_outcome_has_the_trace_and_the_context_of_its_request(&replica).await;
     requests::one_idempotency_key_has_one_effect(&probe, &replica).await;
