@@ -50,10 +50,15 @@ begin
         return;
     end if;
 
-    -- In `serializable`, a read conflicts with every insert into the same page of its index. So a fresh key reads no index that a
-    -- request of its kind inserts into: it probes the primary key, and the other two indexes are partial.
     if mesh.has_one_snapshot() then
+        -- In `serializable`, a read conflicts with every insert into the same page of its index. So a fresh key reads no index that a
+        -- request of its kind inserts into: it probes the primary key, and the other two indexes are partial.
         is_stored := mesh.probe_idempotency_key(operation, stored_key, array['*', nullif(scope, '*')]);
+    elsif not exists (select from mesh.idempotency i where i.operation = operation and i.key = stored_key)
+          and not exists (select from mesh.idempotency i where i.operation = operation and i.key = key) then
+        -- Most keys are fresh, and one query costs less than the three below.
+        outcome := 'fresh';
+        return;
     end if;
     if is_stored then
         select i.* into stored
