@@ -2,11 +2,11 @@
 
 use sagamesh::testing::{Running, TestBed};
 use sagamesh::{Failure, Handled, Policy, Progress, Received, Subscriber, Timer, Tx};
-use sagamesh_testkit::{Postgres, PostgresOptions};
+use sagamesh_testkit::{Postgres, PostgresOptions, wait};
 
 use crate::fixtures::rows::sent;
 use crate::probe::{Opened, SERVICE, opened, service};
-use crate::world::{World, database, execute};
+use crate::world::{PATIENCE, World, database, execute};
 
 /// A timer that asserts its isolation level. Its transaction begins like a request's.
 struct Isolation;
@@ -58,7 +58,9 @@ async fn handlers_keep_a_serializable_default_and_the_relay_does_not_need_it() {
     let two_wait = "select least(count(*), 2) from pg_locks where relation = 'sale'::regclass and not granted";
     world.until_count(two_wait, 2).await;
     blocker.rollback().await.unwrap();
-    world.until_count("select count(*) from mesh.inbox", 8).await;
+    // This read is serializable too, so it may conflict with the handlers and is then repeated.
+    let all_settled = || sqlx::query("select from mesh.inbox having count(*) = 8").fetch_one(world.pool());
+    wait::until("eight deliveries", PATIENCE, all_settled).await.unwrap();
     world.until_count("select count(*) from mesh.outbox_sent", 8).await;
     running.stop().await.unwrap();
     assert_eq!(world.count("select count(*) from sale").await, 1);
