@@ -9,10 +9,12 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use sqlx::PgPool;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
 
-/// One in this many connections is set aside: of a library's pool for requests, and of the rest for subscribers that have none.
+/// One in this many connections is set aside: by requests and by deliveries for each other, and among deliveries for subscribers
+/// that have none.
 const SET_ASIDE: usize = 8;
 
 /// The holder of a transaction that several subscribers share.
@@ -25,6 +27,18 @@ pub struct PoolUse {
     pub used: usize,
     /// The most connections that it opens.
     pub most: usize,
+}
+
+impl PoolUse {
+    pub(crate) fn of(pool: &PgPool) -> Self {
+        let used = (pool.size() as usize).saturating_sub(pool.num_idle());
+        Self { used, most: pool.options().get_max_connections() as usize }
+    }
+}
+
+/// The most connections of a pool that one kind of work may hold.
+pub(crate) fn share_of(pool: usize) -> usize {
+    (pool - pool.div_ceil(SET_ASIDE)).max(1)
 }
 
 /// The connections that deliveries hold. Clones share them. There is no limit until one is set.
@@ -96,7 +110,7 @@ impl Connections {
 
     /// Gives deliveries their part of a library's pool, if that has a limit.
     pub(crate) fn follow_library(&self, pool: Option<PoolUse>) {
-        let connections = pool.map(|pool| (pool.most - pool.most.div_ceil(SET_ASIDE)).max(1));
+        let connections = pool.map(|pool| share_of(pool.most));
         self.set(connections.map(|connections| Limit { connections, workers: connections }));
     }
 
@@ -137,6 +151,10 @@ impl Connections {
         let free_workers = state.limit.map_or(usize::MAX, |limit| limit.workers.saturating_sub(state.in_use()));
         let is_slow = state.held.values().flatten().any(|since| since.elapsed() >= long);
         is_slow && state.room(free_workers) != Room::All
+    }
+
+    pub(crate) fn in_use(&self) -> usize {
+        self.state().in_use()
     }
 
     /// Each subscriber that holds connections, with their number.

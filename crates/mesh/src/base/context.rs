@@ -15,6 +15,7 @@ use super::declared::DeclaredContracts;
 use super::history::History;
 use super::isolation::Isolation;
 use super::links::Links;
+use super::lock_waits::LockWaits;
 use super::ops::Ops;
 use super::pending::{LatestPoll, Pending};
 use super::recorded_tables::RecordedTables;
@@ -44,6 +45,7 @@ pub struct ServiceContext {
     pub(crate) links: Links,
     /// The connections that deliveries hold.
     pub(crate) connections: Connections,
+    pub(crate) lock_waits: LockWaits,
     pub(crate) latest_poll: LatestPoll,
     /// Whether the database agrees with the stream.
     pub(crate) history: History,
@@ -84,6 +86,7 @@ impl ServiceContext {
             database_suspect: Notify::new(),
             links: Links::default(),
             connections: Connections::default(),
+            lock_waits: LockWaits::default(),
             latest_poll: LatestPoll::default(),
             history: History::default(),
             background: Background::default(),

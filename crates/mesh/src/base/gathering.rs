@@ -3,6 +3,7 @@
 //! Each runs in a task of its own. The one that has waited longest leads the next group, and runs it for all its members.
 
 use std::collections::BTreeMap;
+use std::future::ready;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use futures_util::future::OptionFuture;
@@ -37,8 +38,8 @@ pub(crate) struct Turn<'a, M> {
     sample: Option<Sample>,
 }
 
-/// Removes a member whose task was cancelled while it waited.
-struct Place<'a, M> {
+/// A member's place. Dropping it withdraws the member, unless a group has taken it.
+pub(crate) struct Place<'a, M> {
     gathering: &'a Gathering<M>,
     arrival: u64,
 }
@@ -50,24 +51,21 @@ impl<M> Gathering<M> {
         Self { state: Mutex::new(state), lead: tokio::sync::Mutex::default(), changed: Notify::new() }
     }
 
-    /// Returns `None` once another member's group has taken this one. Otherwise it returns the group that the caller has to run
-    /// now, with its own member first.
+    /// Enters and [leads](Place::lead), for work that needs no slot in the queue of requests.
     pub(crate) async fn join(&self, member: M) -> Option<(Vec<M>, Turn<'_, M>)> {
         let place = self.enter(member);
-        let _lead = self.lead.lock().await;
-        let lingers_until = {
-            let state = self.state();
-            state.waiting.get(&place.arrival)?;
-            state.sharing.lingers_until(Instant::now())
-        };
-        OptionFuture::from(lingers_until.map(|until| timeout_at(until, self.until_enough_wait()))).await;
+        let (members, turn, ()) = place.lead(|| ready(()), || false).await?;
+        Some((members, turn))
+    }
+
+    /// Waits until a group may start.
+    async fn until_due(&self) {
         loop {
             let overdue_at = {
-                let mut state = self.state();
+                let state = self.state();
                 let now = Instant::now();
-                if let size @ 1.. = state.sharing.start(state.waiting.len(), now) {
-                    let (members, run) = state.take(place.arrival, size, now);
-                    return Some((members, Turn { gathering: self, run, sample: None }));
+                if state.sharing.start(state.waiting.len(), now) > 0 {
+                    return;
                 }
                 state.sharing.overdue_at(now)
             };
@@ -84,7 +82,7 @@ impl<M> Gathering<M> {
         }
     }
 
-    fn enter(&self, member: M) -> Place<'_, M> {
+    pub(crate) fn enter(&self, member: M) -> Place<'_, M> {
         let mut state = self.state();
         state.arrivals += 1;
         let arrival = state.arrivals;
@@ -101,15 +99,51 @@ impl<M> Gathering<M> {
     }
 }
 
+impl<'a, M> Place<'a, M> {
+    /// Returns `None` once another member's group has taken this one. Otherwise it returns the group that the caller has to run
+    /// now, with its own member first. The group is formed only when `acquire` has provided what it runs on.
+    pub(crate) async fn lead<F: Future>(
+        &self,
+        acquire: impl Fn() -> F,
+        is_newest_first: impl Fn() -> bool,
+    ) -> Option<(Vec<M>, Turn<'a, M>, F::Output)> {
+        let gathering = self.gathering;
+        let _lead = gathering.lead.lock().await;
+        let lingers_until = {
+            let state = gathering.state();
+            state.waiting.get(&self.arrival)?;
+            state.sharing.lingers_until(Instant::now())
+        };
+        OptionFuture::from(lingers_until.map(|until| timeout_at(until, gathering.until_enough_wait()))).await;
+        loop {
+            gathering.until_due().await;
+            let acquired = acquire().await;
+            let mut state = gathering.state();
+            let now = Instant::now();
+            if let size @ 1.. = state.sharing.start(state.waiting.len(), now) {
+                let members = state.take(self.arrival, size, is_newest_first());
+                let turn = Turn { gathering, run: state.sharing.began(size, now), sample: None };
+                return Some((members, turn, acquired));
+            }
+        }
+    }
+
+    /// Withdraws the member. Returns false if a group has taken it.
+    pub(crate) fn withdraw(&self) -> bool {
+        self.gathering.state().waiting.remove(&self.arrival).is_some()
+    }
+}
+
 impl<M> State<M> {
     fn has_enough(&self) -> bool {
         self.waiting.len() >= self.sharing.enough()
     }
 
-    fn take(&mut self, leader: u64, size: usize, now: Instant) -> (Vec<M>, Run) {
-        let mut members = Vec::from_iter(self.waiting.remove(&leader));
-        members.extend(std::iter::from_fn(|| Some(self.waiting.pop_first()?.1)).take(size - 1));
-        (members, self.sharing.began(size, now))
+    fn take(&mut self, leader: u64, size: usize, is_newest_first: bool) -> Vec<M> {
+        let leader = self.waiting.remove(&leader);
+        let others =
+            std::iter::from_fn(|| if is_newest_first { self.waiting.pop_last() } else { self.waiting.pop_first() });
+        leader.into_iter().chain(others.map(|(_, member)| member)).take(size).collect()
     }
 }
 
@@ -129,7 +163,7 @@ impl<M> Drop for Turn<'_, M> {
 
 impl<M> Drop for Place<'_, M> {
     fn drop(&mut self) {
-        self.gathering.state().waiting.remove(&self.arrival);
+        self.withdraw();
     }
 }
 
@@ -186,6 +220,15 @@ mod tests {
             assert_eq!(groups(&gathering, 0..size).await, [Vec::from_iter(0..size)]);
             assert_eq!(begun.elapsed(), Duration::from_millis(waited));
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_leader_can_take_the_newest_members_and_only_the_others_can_withdraw() {
+        let gathering = measured(4).await;
+        let places: Vec<_> = (1..=6).map(|member| gathering.enter(member)).collect();
+        let (members, ..) = places[0].lead(|| ready(()), || true).await.unwrap();
+        assert_eq!(members, [1, 6, 5, 4]);
+        assert_eq!([places[1].withdraw(), places[5].withdraw()], [true, false]);
     }
 
     #[tokio::test(start_paused = true)]

@@ -15,7 +15,7 @@ pub fn limit(usual: Duration) -> Duration {
 }
 
 #[cfg(feature = "testing")]
-fn is_patient() -> bool {
+pub(crate) fn is_patient() -> bool {
     use std::sync::LazyLock;
 
     static IS_PATIENT: LazyLock<bool> =
@@ -24,7 +24,7 @@ fn is_patient() -> bool {
 }
 
 #[cfg(not(feature = "testing"))]
-const fn is_patient() -> bool {
+pub(crate) const fn is_patient() -> bool {
     false
 }
 

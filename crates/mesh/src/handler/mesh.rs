@@ -7,8 +7,10 @@ use tokio_util::task::TaskTracker;
 use uuid::Uuid;
 
 use super::tx::{Database, Tx, Worker, Writes};
+use crate::base::connections::PoolUse;
 use crate::base::context::ServiceContext;
 use crate::base::lifecycle::Lifecycle;
+use crate::base::queue::RequestQueue;
 
 /// The shared state of a service's HTTP routes: its database pool, identity and running tasks.
 ///
@@ -29,6 +31,7 @@ use crate::base::lifecycle::Lifecycle;
 #[derive(Debug, Clone)]
 pub struct Mesh {
     pub(crate) database: Database,
+    pub(crate) queue: RequestQueue,
     context: Arc<ServiceContext>,
     lifecycle: Lifecycle,
     pub(crate) records_requests: bool,
@@ -37,7 +40,10 @@ pub struct Mesh {
 impl Mesh {
     pub(crate) fn new(database: impl Into<Database>, context: Arc<ServiceContext>, lifecycle: Lifecycle) -> Self {
         let database = Database { worker: Worker::Requests, ..database.into() };
-        Self { database, context, lifecycle, records_requests: false }
+        let (pool, deliveries) = (database.pool().clone(), context.connections.clone());
+        let size = PoolUse::of(&pool).most;
+        let queue = RequestQueue::new(size, move || PoolUse::of(&pool).used.saturating_sub(deliveries.in_use()));
+        Self { database, queue, context, lifecycle, records_requests: false }
     }
 
     pub(crate) fn recording(self, records_requests: bool) -> Self {
@@ -70,7 +76,7 @@ impl Mesh {
 
     /// Begins a transaction for an external request. Its first event gets the id `root_id`.
     pub(crate) async fn begin(&self, endpoint: &str, root_id: Uuid) -> sqlx::Result<Tx> {
-        Tx::begin_root(&self.database, &self.context, endpoint, root_id).await
+        Tx::begin_request(&self.database, &self.context, endpoint, root_id).await
     }
 
     /// Begins a transaction in which the runtime itself publishes, and no handler runs.

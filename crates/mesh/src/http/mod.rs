@@ -1,7 +1,7 @@
 //! The HTTP API: operations with idempotency keys, problem details, cursor pagination and admin endpoints.
 
 mod admin;
-mod admission;
+mod backlog;
 mod bearer;
 mod body;
 mod call;

@@ -17,12 +17,12 @@ use crate::{Publishes, Tx};
 /// with the same key. A conflict with another transaction runs `execute` again from the start, so it must keep no state
 /// outside the transaction.
 ///
-/// The transaction runs to completion even if the client disconnects: the request is either committed or rolled back. A request
+/// A transaction that has begun runs to completion even if the client disconnects: the request is either committed or rolled back. A request
 /// that is repeated with its key gets the stored reply, with the header `Idempotency-Replayed: true`, if the key is a random UUID
 /// or the operation [names its caller](Operation::user).
 ///
-/// When more than 256 requests of one operation have been in progress for a tenth of a second, further requests get 503 with
-/// `Retry-After`.
+/// A request waits up to two seconds for a connection, and as long for each lock, and then gets 503 with `Retry-After`. Both
+/// limits shrink once a request has waited in vain. A request whose client has left does not begin.
 ///
 /// # Examples
 /// ```
@@ -150,7 +150,7 @@ pub trait Operation: Send + Sync + 'static {
     /// | the time runs out, or the replica shuts down | the reply of `execute`; the flow goes on |
     /// | `wait` is missing or malformed, or 4,096 requests already wait on this route and replica | the reply of `execute`, at once |
     ///
-    /// A waiting request holds no database connection, and does not count for load shedding. Events are noticed within 20 ms, and
+    /// A waiting request holds no database connection. Events are noticed within 20 ms, and
     /// two outcomes are read at a time. An outcome that comes without an event is found within 20 ms for each waiting request,
     /// and in about 5 s at most unless the reads are saturated.
     ///

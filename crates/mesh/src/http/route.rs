@@ -1,4 +1,4 @@
-//! The route of an operation: admits a request, validates it, and hands it to a transaction.
+//! The route of an operation: validates a request, and hands it to a transaction.
 
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
@@ -8,9 +8,10 @@ use axum::response::Response;
 use axum::routing::{MethodFilter, MethodRouter, on};
 use futures_util::FutureExt;
 use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
 use tracing::Instrument;
 
-use super::admission::{Admission, Admitted};
+use super::backlog::Backlog;
 use super::call::Call;
 use super::idempotency::{Caller, Claim, Key};
 use super::operation::Operation;
@@ -21,23 +22,23 @@ use super::wait::{self, Wait, Waiters};
 use super::{Path, Problem, RequestHead, Rerun, body, transaction};
 use crate::Mesh;
 use crate::base::gathering::Gathering;
+use crate::base::queue::Overloaded;
 use crate::base::sharing::HandlerTime;
 
 /// The state that all requests to one route share.
 struct Route<O: Operation> {
     operation: Arc<O>,
-    admission: Admission,
+    backlog: Backlog,
     gathering: Gathering<Member<O>>,
     waiters: Arc<Waiters>,
 }
 
 impl<O: Operation> Route<O> {
-    fn admit(self: &Arc<Self>, mesh: &Mesh) -> Result<Admitted, Problem> {
-        if self.admission.begin_asking(Instant::now()) {
+    fn is_backlogged(self: &Arc<Self>, mesh: &Mesh) -> bool {
+        if self.backlog.begin_check(Instant::now()) {
             tokio::spawn(check_backlog(Arc::clone(self), mesh.clone()));
         }
-        let admitted = self.admission.admit(Instant::now());
-        admitted.ok_or_else(|| Problem::unavailable("the service has more work than it can do"))
+        self.backlog.is_present(Instant::now())
     }
 }
 
@@ -54,7 +55,7 @@ pub fn put<O: Operation>(operation: O) -> MethodRouter<Mesh> {
 fn route<O: Operation>(method: MethodFilter, operation: O) -> MethodRouter<Mesh> {
     let route = Arc::new(Route {
         operation: Arc::new(operation),
-        admission: Admission::default(),
+        backlog: Backlog::default(),
         gathering: Gathering::new(shared::GROUP_MAX),
         waiters: Waiters::new(),
     });
@@ -71,14 +72,16 @@ async fn accept<O: Operation>(
     request: Request,
 ) -> Result<Response, Problem> {
     let (parts, body) = request.into_parts();
-    // Read the body first, so that slow clients take no admission slots and a rejection leaves the connection usable.
+    // Read the body first, so that a refusal leaves the connection usable.
     let bytes = body::read(body).await?;
     if let Some(rerun) = parts.extensions.get::<Rerun>() {
         let body = body::parse(&parts.headers, &bytes)?.value;
         // Boxed, so that the future of an ordinary request stays small.
         return Box::pin(rerun.execute(&*route.operation, &mesh, path, body)).await;
     }
-    let admitted = route.admit(&mesh)?;
+    if route.is_backlogged(&mesh) {
+        return Err(Overloaded.into());
+    }
     let head = RequestHead(parts);
     let context = route.operation.context(&head)?;
     let parts = head.parts();
@@ -103,18 +106,15 @@ async fn accept<O: Operation>(
     let handler_time = HandlerTime::default();
     let call = Call { path, body: body.value, context, claim, record, root_id, handler_time };
     let owned = (Arc::clone(&route), mesh.clone());
+    let departure = CancellationToken::new();
+    let _client = departure.clone().drop_guard();
     let settle = async move {
         let (route, mesh) = owned;
-        let _admitted = admitted;
-        let settled = async {
-            if O::SHARES_TRANSACTIONS && !mesh.context().runs_alone.contains(O::NAME) {
-                Ok(shared::settle(&*route.operation, &route.gathering, &mesh, call).await)
-            } else {
-                Ok(transaction::settle(&*route.operation, &mesh, &call).await)
-            }
-        };
-        let in_doubt = |error: sqlx::Error| Err(Problem::from(error).in_doubt());
-        mesh.context().links.bound(settled).await.unwrap_or_else(in_doubt)
+        if O::SHARES_TRANSACTIONS && !mesh.context().runs_alone.contains(O::NAME) {
+            shared::submit(&*route.operation, &route.gathering, &mesh, call, &departure).await
+        } else {
+            transaction::submit(&*route.operation, &mesh, &call, &departure).await
+        }
     };
     // The server drops a handler when its client disconnects. A transaction must not be dropped half-way, least of all
     // during BEGIN or COMMIT, so it has a task of its own, which a drain waits for.
@@ -136,5 +136,5 @@ async fn check_backlog<O: Operation>(route: Arc<Route<O>>, mesh: Mesh) {
     if let Ok(Err(error)) = &answer {
         tracing::warn!(operation = O::NAME, %error, "the backlog is unknown; requests are admitted");
     }
-    route.admission.answered(Instant::now(), matches!(answer, Ok(Ok(true))));
+    route.backlog.checked(Instant::now(), matches!(answer, Ok(Ok(true))));
 }

@@ -6,7 +6,11 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
+use axum::response::Response;
+use futures_util::FutureExt;
 use tokio::sync::oneshot;
+use tokio::sync::oneshot::error::RecvError;
+use tokio_util::sync::CancellationToken;
 use tracing::{Instrument, Span};
 
 use super::call::{Call, undo};
@@ -15,6 +19,7 @@ use super::operation::Operation;
 use super::reply::Rendered;
 use super::{Problem, record, transaction};
 use crate::base::gathering::Gathering;
+use crate::base::queue::{Overloaded, Ticket, Work};
 use crate::base::sharing::Sample;
 use crate::base::{failpoints, metrics};
 use crate::handler::tx::Origin;
@@ -28,6 +33,7 @@ pub(super) const GROUP_MAX: usize = 128;
 /// A request in a group.
 pub(super) struct Member<O: Operation> {
     call: Arc<Call<O>>,
+    ticket: Arc<Ticket>,
     span: Span,
     ended: oneshot::Sender<MemberEnd>,
 }
@@ -44,36 +50,67 @@ enum MemberEnd {
     InDoubt,
 }
 
-/// Runs the request with those that arrive at the same time.
-pub(super) async fn settle<O: Operation>(
+/// Waits in the queue, and runs the request with others that wait too. `departure` is cancelled when its client has left.
+pub(super) async fn submit<O: Operation>(
     operation: &O,
     gathering: &Gathering<Member<O>>,
     mesh: &Mesh,
     call: Call<O>,
-) -> Result<axum::response::Response, Problem> {
+    departure: &CancellationToken,
+) -> Result<Response, Problem> {
     let call = Arc::new(call);
-    let (ended, outcome) = oneshot::channel();
-    let member = Member { call: Arc::clone(&call), span: Span::current(), ended };
-    if let Some((members, turn)) = gathering.join(member).await {
-        let sample =
-            |settled| Sample { handlers: members.iter().map(|it| it.call.handler_time.take()).collect(), settled };
+    let ticket = Arc::new(mesh.queue.enter());
+    let (ended, mut outcome) = oneshot::channel();
+    let member = Member { call: Arc::clone(&call), ticket: Arc::clone(&ticket), span: Span::current(), ended };
+    let place = gathering.enter(member);
+    let group = tokio::select! {
+        biased;
+        // The newest members may be taken, and even answered, long before their turn to lead.
+        ended = &mut outcome => return finish(operation, mesh, &call, ended, departure).await,
+        () = departure.cancelled() => None,
+        group = place.lead(|| ticket.slot(Work::Transaction), || mesh.queue.is_overloaded()) => group,
+        () = ticket.expired() => None,
+    };
+    if let Some((members, turn, _slot)) = group {
+        for member in &members {
+            member.ticket.begin();
+        }
+        let sample = |settled| Sample {
+            handlers: members.iter().map(|member| member.call.handler_time.take()).collect(),
+            settled,
+        };
         if members.len() == 1 {
             return transaction::settle(operation, mesh, &call).await.inspect(|_| turn.end_with(sample(1)));
         }
-        let ends = run(operation, mesh, &members).await;
-        turn.end_with(sample(ends.iter().filter(|ended| matches!(ended, MemberEnd::Done(_))).count()));
-        for (member, ended) in members.into_iter().zip(ends) {
-            // Members wait in tasks that only the end of the process cancels.
-            let _ = member.ended.send(ended);
+        let running = run(operation, mesh, &members).map(Ok::<_, sqlx::Error>);
+        if let Ok(ends) = mesh.context().links.bound(running).await {
+            turn.end_with(sample(ends.iter().filter(|ended| matches!(ended, MemberEnd::Done(_))).count()));
+            for (member, ended) in members.into_iter().zip(ends) {
+                // Members wait in tasks that only the end of the process cancels.
+                let _ = member.ended.send(ended);
+            }
         }
+    } else if place.withdraw() {
+        return Err(Overloaded.into());
     }
+    finish(operation, mesh, &call, outcome.await, departure).await
+}
+
+/// Answers a request whose group has ended.
+async fn finish<O: Operation>(
+    operation: &O,
+    mesh: &Mesh,
+    call: &Call<O>,
+    ended: Result<MemberEnd, RecvError>,
+    departure: &CancellationToken,
+) -> Result<Response, Problem> {
     // No outcome arrives if the leader's connection was abandoned.
-    match outcome.await.unwrap_or(MemberEnd::InDoubt) {
+    match ended.unwrap_or(MemberEnd::InDoubt) {
         MemberEnd::Done(outcome) => outcome.map(Rendered::into_response),
-        MemberEnd::RunAlone => transaction::settle(operation, mesh, &call).await,
+        MemberEnd::RunAlone => transaction::submit(operation, mesh, call, departure).await,
         // The idempotency key tells another run whether the commit has happened.
         MemberEnd::InDoubt if call.claim.is_some() => {
-            transaction::settle(operation, mesh, &call).await.map_err(Problem::in_doubt)
+            transaction::submit(operation, mesh, call, departure).await.map_err(Problem::in_doubt)
         }
         MemberEnd::InDoubt => Err(Problem::outcome_unknown()),
     }

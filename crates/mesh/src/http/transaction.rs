@@ -4,6 +4,8 @@ use std::time::Duration;
 
 use axum::http::{HeaderName, HeaderValue};
 use axum::response::Response;
+use futures_util::FutureExt;
+use tokio_util::sync::CancellationToken;
 
 use super::call::{Call, undo};
 use super::idempotency::{self, Claim, Completed, KeyState};
@@ -12,6 +14,7 @@ use super::problem::Race;
 use super::reply::Rendered;
 use super::{Problem, record};
 use crate::base::backoff::Backoff;
+use crate::base::queue::Work;
 use crate::base::{clock, failpoints, metrics};
 use crate::postgres::errors::is_outage;
 use crate::{Mesh, Tx};
@@ -28,13 +31,34 @@ const PAUSES: Backoff = Backoff { first: Duration::from_millis(20), longest: Dur
 /// Marks a reply that was stored by an earlier request.
 pub(super) const REPLAYED: HeaderName = HeaderName::from_static("idempotency-replayed");
 
-/// Runs the operation until it settles, or has lost too many races.
+/// Waits in the queue, and then runs the request. `departure` is cancelled when its client has left.
+pub(super) async fn submit<O: Operation>(
+    operation: &O,
+    mesh: &Mesh,
+    call: &Call<O>,
+    departure: &CancellationToken,
+) -> Result<Response, Problem> {
+    let _slot = mesh.queue.admit(Work::Transaction, departure.cancelled()).await?;
+    settle(operation, mesh, call).await
+}
+
+/// Runs a request that has a slot in the queue.
 pub(super) async fn settle<O: Operation>(operation: &O, mesh: &Mesh, call: &Call<O>) -> Result<Response, Problem> {
+    let settled = mesh.context().links.bound(run(operation, mesh, call).map(Ok)).await;
+    settled.unwrap_or_else(|error: sqlx::Error| Err(Problem::from(error).in_doubt()))
+}
+
+/// Runs the operation until it settles, or has lost too many races.
+async fn run<O: Operation>(operation: &O, mesh: &Mesh, call: &Call<O>) -> Result<Response, Problem> {
     let mut run = 1;
     let mut is_in_doubt = false;
     loop {
         let ended = run_once(operation, mesh, call).await;
-        is_in_doubt |= ended.as_ref().is_err_and(|problem| problem.race() == Some(Race::UnknownCommit));
+        match ended.as_ref().err().and_then(Problem::race) {
+            Some(Race::UnknownCommit) => is_in_doubt = true,
+            Some(Race::LockTimeout) => mesh.context().lock_waits.timed_out(O::NAME),
+            _ => {}
+        }
         match ended {
             Err(problem) if problem.race().is_some_and(|race| run < runs_max(race)) => {
                 tracing::debug!(operation = O::NAME, run, race = ?problem.race(), "running again");
@@ -51,7 +75,8 @@ pub(super) async fn settle<O: Operation>(operation: &O, mesh: &Mesh, call: &Call
 fn runs_max(race: Race) -> u32 {
     match race {
         Race::Serialization => SERIALIZATION_RUNS_MAX,
-        Race::Lock | Race::UniqueKey | Race::UnknownCommit => RUNS_MAX,
+        Race::Deadlock | Race::UniqueKey | Race::UnknownCommit => RUNS_MAX,
+        Race::LockTimeout => 1,
     }
 }
 
@@ -120,7 +145,8 @@ fn not_committed(error: sqlx::Error, claim: Option<&Claim>) -> Problem {
 fn final_problem(problem: Problem) -> Problem {
     match problem.race() {
         Some(Race::UniqueKey) => Problem::conflict("something with this identity exists already"),
-        Some(Race::Serialization | Race::Lock) => {
+        Some(Race::LockTimeout) => Problem::unavailable("the request waited too long for a lock"),
+        Some(Race::Serialization | Race::Deadlock) => {
             Problem::unavailable("too many requests change the same resource at once")
         }
         Some(Race::UnknownCommit) | None => problem,

@@ -128,12 +128,20 @@ async fn check_database(
     context: &ServiceContext,
     backlog: &mut Option<(u64, Instant)>,
 ) -> Option<Gauges> {
-    if let Err(error) = context.links.bound(ping(pool)).await {
+    let answer = context.links.bound(ping(pool)).await;
+    // A busy service stays ready, because taking it out of the load balancer would overload the others.
+    let is_busy = matches!(answer, Err(sqlx::Error::PoolTimedOut))
+        && pool.size() == pool.options().get_max_connections()
+        && context.links.has_answered_within(GAUGES_EVERY);
+    if let Err(error) = &answer
+        && !is_busy
+    {
         context.database_suspect.notify_one();
         lifecycle.readiness().fails(Check::Database, format!("the database does not answer: {error}"));
         return None;
     }
     lifecycle.readiness().holds(Check::Database);
+    answer.ok()?;
     backlog.take_if(|(_, counted_at)| counted_at.elapsed() >= LARGE_BACKLOG_EVERY);
     let gauges = context.links.bound(status::gauges_given(pool, backlog.map(|(count, _)| count))).await;
     let gauges = context.background.record("gauges", gauges)?;

@@ -23,6 +23,13 @@ pub(crate) struct Begin {
     pub(crate) without_timeout: &'static str,
 }
 
+impl Begin {
+    /// The same statements for every session.
+    pub(crate) const fn always(statements: &'static str) -> Self {
+        Self { general: statements, without_timeout: statements }
+    }
+}
+
 /// A pool, and the connections that are kept out of it.
 #[derive(Debug, Clone)]
 pub(crate) struct Sessions {

@@ -205,7 +205,7 @@ impl Backend for Service {
             rebuilder: Some(rebuilder),
             replayer,
             act_rules,
-            routes: http::guard(routes.with_state(mesh.clone()), context),
+            routes: http::guard(routes.with_state(mesh.clone()), &mesh),
             openapi: self.openapi.filter(|_| *role == Role::Serve),
             mesh: Some(mesh),
         }

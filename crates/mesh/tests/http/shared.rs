@@ -1,4 +1,4 @@
-//! Requests that share a transaction get the same replies as they would alone, and overload is refused.
+//! Requests that share a transaction get the same replies as they would alone.
 
 use std::collections::HashSet;
 use std::sync::atomic::Ordering;
@@ -118,24 +118,4 @@ async fn a_deferred_write_that_fails_refuses_its_own_request_only() {
         }
     }
     assert_eq!((shop.value("a").await, shop.stored_replies().await), (79, 79));
-}
-
-#[tokio::test]
-async fn an_overloaded_operation_returns_503_and_others_continue() {
-    let shop = Shop::open().await;
-    let slow = |_| tokio::spawn(shop.post("/slow/a").json(&json!({ "amount": 1 })).send());
-    let sent: Vec<_> = (0..260).map(slow).collect();
-    let refusal = wait::until("a refusal", PATIENCE, || {
-        // Validation follows admission, so this is a 400 for as long as there is room.
-        let probe = shop.post("/slow/a").json(&json!({})).send();
-        async {
-            let response = probe.await.unwrap();
-            if response.status() == StatusCode::SERVICE_UNAVAILABLE { Ok(response) } else { Err(response.status()) }
-        }
-    });
-    assert!(refusal.await.unwrap().headers().contains_key("retry-after"));
-    let other = shop.post("/tallies/b").json(&json!({})).send().await.unwrap();
-    assert!(other.status().is_client_error(), "{}", other.status());
-    shop.gate.open.add_permits(1);
-    join_all(sent).await;
 }

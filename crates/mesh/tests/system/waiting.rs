@@ -9,7 +9,7 @@ async fn a_thousand_requests_wait_on_four_connections_for_outcomes_of_another_re
     let world = World::start().await;
     let (running, client) = Client::start(&world).await;
     let mut requests = Vec::new();
-    // In waves, because load shedding refuses a thousand transactions at once.
+    // In waves, because a slow machine cannot begin a thousand requests within the queue's limit.
     for wave in 0..5 {
         requests.extend((1..=200).map(|n| client.ask(wave * 200 + n, "wait=60")));
         world.until_count(ACCEPTED, i64::from(wave + 1) * 200).await;

@@ -8,6 +8,7 @@ use tokio::time::{Instant, timeout};
 use crate::base::context::ServiceContext;
 use crate::base::history::Standing;
 use crate::base::isolation::Isolation;
+use crate::base::lock_waits::LockWait;
 use crate::base::metrics;
 use crate::base::patience;
 use crate::outbox::handover::Handover;
@@ -16,7 +17,7 @@ use crate::postgres::sessions::{Begin, Session, Sessions};
 /// Begins a transaction of the runtime's own, whatever the database's default is. Those rely on row locks and fresh reads.
 pub(crate) const BEGIN: &str = "begin isolation level read committed";
 
-pub(super) const UPKEEP: Begin = Begin { general: BEGIN, without_timeout: BEGIN };
+pub(super) const UPKEEP: Begin = Begin::always(BEGIN);
 
 /// Sets a statement timeout for a delivery, unless the role has one. Only the server can end a statement. A statement that
 /// never ends would hold its inbox claim forever, and each retry would wait for it on another connection until the pool is
@@ -48,6 +49,8 @@ pub(super) const SHARED: Begin = begin_limited!(
 pub(super) struct Alone {
     pub(super) root: Begin,
     pub(super) reaction: Begin,
+    usual_request: Begin,
+    brief_request: Begin,
 }
 
 impl Alone {
@@ -55,7 +58,12 @@ impl Alone {
     pub(super) fn of(context: &ServiceContext) -> Self {
         macro_rules! alone {
             ($begin:literal) => {
-                Self { root: Begin { general: $begin, without_timeout: $begin }, reaction: begin_limited!($begin) }
+                Self {
+                    root: Begin::always($begin),
+                    reaction: begin_limited!($begin),
+                    usual_request: Begin::always(concat!($begin, "; set local lock_timeout = '2s'")),
+                    brief_request: Begin::always(concat!($begin, "; set local lock_timeout = '100ms'")),
+                }
             };
         }
         match context.isolation.get() {
@@ -63,6 +71,14 @@ impl Alone {
             Some(Isolation::ReadCommitted) => alone!("begin isolation level read committed"),
             Some(Isolation::RepeatableRead) => alone!("begin isolation level repeatable read"),
             Some(Isolation::Serializable) => alone!("begin isolation level serializable"),
+        }
+    }
+
+    pub(super) fn request(&self, lock_wait: LockWait) -> Begin {
+        match lock_wait {
+            LockWait::Usual if patience::is_patient() => self.root,
+            LockWait::Usual => self.usual_request,
+            LockWait::Brief => self.brief_request,
         }
     }
 }

@@ -118,6 +118,17 @@ impl Tx {
         Ok(Self::around(session, database, context, emitter, Origin::root(root_id)))
     }
 
+    /// Like [`Tx::begin_root`], for a client's request, which waits for a lock only for a limited time.
+    pub(crate) async fn begin_request(
+        database: &Database,
+        context: &Arc<ServiceContext>,
+        operation: &str,
+        root_id: Uuid,
+    ) -> sqlx::Result<Self> {
+        let session = database.begin(Alone::of(context).request(context.lock_waits.of(operation)), context).await?;
+        Ok(Self::around(session, database, context, operation, Origin::root(root_id)))
+    }
+
     /// Like [`Tx::begin_root`], for work of the runtime's own, in which no handler runs.
     pub(crate) async fn begin_upkeep(
         database: &Database,

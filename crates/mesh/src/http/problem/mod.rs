@@ -12,10 +12,11 @@ use serde::Serialize;
 
 use crate::PublishError;
 use crate::base::errors::describe;
+use crate::base::queue::Overloaded;
 use crate::base::redaction::for_log;
 use crate::handler::tx::deferred::DeferError;
 use crate::handler::tx::scheduling::OutboxError;
-use crate::postgres::errors::{is_cancelled, is_conflict, is_outage, is_serialization_failure};
+use crate::postgres::errors::{is_cancelled, is_conflict, is_locked, is_outage, is_serialization_failure};
 
 mod kind;
 
@@ -69,8 +70,9 @@ pub struct FieldError {
 pub(super) enum Race {
     /// A serialization failure, which a rerun from a fresh read resolves.
     Serialization,
-    /// A deadlock, or a lock timeout.
-    Lock,
+    Deadlock,
+    /// A lock was not granted in time. A rerun would only wait for it again.
+    LockTimeout,
     /// A unique violation. If a rerun hits it again, it was not a race.
     UniqueKey,
     /// The answer to a COMMIT was lost. The idempotency key tells the next run whether it happened.
@@ -278,11 +280,19 @@ impl From<sqlx::Error> for Problem {
                 Race::UniqueKey
             } else if is_serialization_failure(&error) {
                 Race::Serialization
+            } else if is_locked(&error) {
+                Race::LockTimeout
             } else {
-                Race::Lock
+                Race::Deadlock
             }
         });
         Self { race, ..Self::internal(error) }
+    }
+}
+
+impl From<Overloaded> for Problem {
+    fn from(_: Overloaded) -> Self {
+        Self::unavailable("the service has more work than it can do")
     }
 }
 
