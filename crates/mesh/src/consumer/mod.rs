@@ -36,7 +36,7 @@ use crate::base::backoff::Backoff;
 use crate::base::lifecycle::Readiness;
 use crate::base::metrics;
 use crate::delivery::{Delivery, Inbox, Registry};
-use crate::nats::{Broker, answers};
+use crate::nats::{Broker, round_trip};
 use ack_batch::AckBatch;
 use declarations::Declarations;
 use gaps::Gaps;
@@ -52,9 +52,6 @@ pub(crate) use durable::{DurableError, verify_at_start};
 
 /// The back-off before the pull is rebuilt.
 const REBUILD: Backoff = Backoff { first: Duration::from_millis(250), longest: Duration::from_secs(4) };
-
-/// The number of consecutive failed rebuilds after which the NATS client is suspected and replaced.
-const REBUILDS_BEFORE_CLIENT: u32 = 3;
 
 /// How often messages in flight are kept alive: a third of the shortest accepted `ack_wait`.
 const PROGRESS_EVERY: Duration = Duration::from_secs(3);
@@ -163,7 +160,7 @@ impl<I: Inbox> Consumer<I> {
             self.delivery.context.ops.in_flight(self.lanes.running() as u64);
             tokio::select! {
                 () = soft.cancelled() => {}
-                next = next(&mut self.pull, &self.broker, wants_more), if !self.is_paused => self.follow(next).await,
+                next = next(&mut self.pull, &self.broker, wants_more), if !self.is_paused => self.follow(next),
                 Some(()) = OptionFuture::from(self.replica.as_mut().map(|replica| replica.changed(&mut self.lanes))) => {}
                 Some(ended) = self.workers.next() => self.finish_worker(ended, &soft).await,
                 () = sleep_until([retry_at, relieve_at, due, self.acks.due_at()].into_iter().flatten().min()) => {}
@@ -194,14 +191,14 @@ impl<I: Inbox> Consumer<I> {
         self.gaps.finish().await;
     }
 
-    async fn follow(&mut self, next: NextStep) {
+    fn follow(&mut self, next: NextStep) {
         match next {
             NextStep::Message(message, source) => self.take(*message, source),
             NextStep::Announcement(announcement) => {
                 self.replica.iter_mut().for_each(|replica| replica.receive(&announcement));
             }
             NextStep::Trouble(trouble) => self.rebuild(&trouble),
-            NextStep::BuildDue => self.build().await,
+            NextStep::BuildDue => self.build(),
             NextStep::Built(built, failures) => self.built(built, failures),
         }
     }
@@ -285,7 +282,7 @@ impl<I: Inbox> Consumer<I> {
             puller.release().await;
         }
         let connection = self.broker.connection();
-        let is_rest_out = answers(&connection.client, &connection.api).await;
+        let is_rest_out = round_trip(&connection.client, &connection.api).await;
         if !(are_acks_out && is_rest_out) {
             tracing::warn!(
                 "the last acknowledgements may not have reached the broker; the inbox deduplicates the redeliveries"

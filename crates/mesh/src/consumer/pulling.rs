@@ -11,7 +11,7 @@ use super::durable::{DurableError, verify};
 use super::peers::Peers;
 use super::pin::Pin;
 use super::puller::{Pulled, Puller, Source, Trouble};
-use super::{Consumer, REBUILD, REBUILDS_BEFORE_CLIENT, WATCHDOG_EVERY};
+use super::{Consumer, REBUILD, WATCHDOG_EVERY};
 use crate::base::clock::jittered;
 use crate::base::context::ServiceContext;
 use crate::base::lifecycle::Check;
@@ -84,9 +84,7 @@ impl<I: Inbox> Consumer<I> {
         let Trouble { reason, detail } = trouble;
         tracing::warn!(consumer = self.name, reason, detail, "building the pull again");
         metrics::consumer_rebuilt(reason);
-        // An ended subscription indicates a dead client, so skip to the failure count at which the client is replaced.
-        let failures = if *reason == "ended" { REBUILDS_BEFORE_CLIENT } else { self.empty_pulls + 1 };
-        self.closed(failures);
+        self.closed(self.empty_pulls + 1);
     }
 
     /// Drains the pull and queues its remaining messages. Otherwise they would be redelivered only after `ack_wait`, behind
@@ -110,20 +108,14 @@ impl<I: Inbox> Consumer<I> {
         self.pull = Pull::Closed { failures, due: Instant::now() + pause };
     }
 
-    /// Starts building a pull. After several failures, a dead client is replaced first.
-    pub(super) async fn build(&mut self) {
+    /// Starts building a pull.
+    pub(super) fn build(&mut self) {
         let Pull::Closed { failures, .. } = self.pull else { return };
         if !self.broker.events().is_connected() {
             // The client reconnects automatically. Do not back off, so that pulling resumes as soon as it has.
             self.readiness.fails(Check::Consumer, "not connected to NATS");
             self.pull = Pull::Closed { failures, due: Instant::now() + REBUILD.first };
             return;
-        }
-        if failures >= REBUILDS_BEFORE_CLIENT && self.broker.is_dead().await {
-            let generation = self.broker.connection().generation;
-            if let Err(error) = self.broker.replace(generation).await {
-                tracing::warn!(error = &error as &dyn std::error::Error, "the NATS client could not be replaced");
-            }
         }
         let context = Arc::clone(&self.delivery.context);
         let task = tokio::spawn(begin(context, Arc::clone(&self.broker), self.registry.clone(), self.pin.clone()));

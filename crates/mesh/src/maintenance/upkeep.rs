@@ -111,11 +111,12 @@ pub(crate) async fn check_broker(broker: &Broker, lifecycle: &Lifecycle) {
         lifecycle.readiness().holds(Check::Broker);
         broker.measure_certificates().await;
     } else if broker.events().is_connected() {
-        lifecycle.readiness().fails(Check::Broker, "NATS does not answer");
+        let server = broker.connection().client.server_info().server_name;
+        lifecycle.readiness().broker_is_down(format!("JetStream does not answer through the NATS server {server}"));
     } else {
         match lifecycle.soft().run_until_cancelled(broker.refusal()).await.flatten() {
             Some(refusal) => lifecycle.readiness().broker_refuses(describe(&refusal)),
-            None => lifecycle.readiness().broker_is_down(),
+            None => lifecycle.readiness().broker_is_down("NATS does not answer"),
         }
     }
 }

@@ -22,14 +22,14 @@ use futures_util::stream::FuturesUnordered;
 use serde::de::IgnoredAny;
 use tokio::time::{sleep, timeout};
 
-use super::{ACK_TIMEOUT, Broker, CredentialsError, STREAM, answers};
+use super::{ACK_TIMEOUT, Broker, CredentialsError, STREAM, probe, round_trip};
 use crate::base::patience;
 
 /// Nothing can listen on port 0. `async_nats` cannot be told not to reconnect, but it can be left without a server.
 const NOWHERE: &str = "127.0.0.1:0";
 
 /// The delay between connection attempts to successive servers, as in RFC 8305. An unresponsive server takes five seconds to
-/// time out, and the main client never forgets a discovered server.
+/// time out.
 const HEAD_START: Duration = Duration::from_millis(250);
 
 /// Sends acknowledgements until its connection is lost or it is dropped. Any that are unsent by then are discarded.
@@ -103,16 +103,18 @@ impl AckConnection {
         self.is_ending.load(Ordering::Acquire)
     }
 
-    /// Marks the connection as ending unless the durable consumer responds over it. Acknowledgements get no reply, and a node
-    /// that is partitioned from its cluster accepts them all.
+    /// Marks the connection as ending unless JetStream and the durable consumer respond over it. Acknowledgements get no reply,
+    /// and a node that is partitioned from its cluster accepts them all. For a while, it may even answer as the consumer's leader.
     pub(crate) fn probe(&self, durable: &str) -> impl Future<Output = ()> + use<> {
         let client = self.client.clone();
+        let api = self.api.clone();
         let is_ending = Arc::clone(&self.is_ending);
         let subject = self.api.route(format!("$JS.API.CONSUMER.INFO.{STREAM}.{durable}"));
         async move {
-            let answer = client.request(subject, "".into()).await;
+            let jetstream = timeout(patience::limit(ACK_TIMEOUT), probe::answered(&client, &api));
+            let (answer, jetstream) = tokio::join!(client.request(subject, "".into()), jetstream);
             let answer = answer.ok().and_then(|answer| serde_json::from_slice(&answer.payload).ok());
-            if !matches!(answer, Some(Response::Ok(IgnoredAny))) {
+            if jetstream.is_err() || !matches!(answer, Some(Response::Ok(IgnoredAny))) {
                 is_ending.store(true, Ordering::Release);
             }
         }
@@ -125,7 +127,7 @@ impl AckConnection {
 
     /// Returns whether the server confirms within two seconds that it has read everything sent.
     pub(crate) async fn flush(&self) -> bool {
-        answers(&self.client, &self.api).await
+        round_trip(&self.client, &self.api).await
     }
 }
 

@@ -1,5 +1,5 @@
-//! The connection to NATS: one client per process, which is replaced if it dies silently. Acknowledgements use a separate
-//! connection.
+//! The connection to NATS: one client per process, which [leaves a server](failover) that does not answer for JetStream.
+//! Acknowledgements use a separate connection.
 
 mod acks;
 mod answer;
@@ -8,8 +8,10 @@ pub(crate) mod bucket;
 mod certificates;
 pub(crate) mod credentials;
 mod events;
+mod failover;
 mod fit;
 pub(crate) mod method;
+mod probe;
 pub(crate) mod replies;
 pub(crate) mod stream;
 mod tls;
@@ -20,7 +22,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use async_nats::jetstream::context::ContextBuilder;
-use async_nats::{Client, ConnectOptions, RequestErrorKind, ServerAddr, jetstream};
+use async_nats::{Client, ConnectOptions, ServerAddr, jetstream};
 use protocol::nats::Api;
 use tokio::sync::{Mutex, watch};
 
@@ -33,7 +35,9 @@ pub(crate) use acks::AckConnection;
 pub(crate) use answer::{passes, server_error};
 pub(crate) use credentials::CredentialsError;
 pub(crate) use events::{BrokerEvents, Since};
+use failover::Failover;
 pub(crate) use fit::fit;
+pub(crate) use probe::round_trip;
 
 /// The name of the JetStream stream that carries all events.
 pub const STREAM: &str = "EVT";
@@ -91,13 +95,14 @@ impl BrokerOptions {
 
 /// The process's connection to NATS.
 ///
-/// `async_nats` reconnects automatically, but does not notice when its own connection task has died. [`Broker::replace`] then
+/// `async_nats` reconnects automatically, but does not notice when its own connection task has died. [`Broker::watch`] then
 /// creates one new client for all callers.
 #[derive(Debug)]
 pub(crate) struct Broker {
     options: BrokerOptions,
     context: Arc<ServiceContext>,
     events: Arc<BrokerEvents>,
+    failover: Arc<Failover>,
     current: watch::Sender<Connection>,
     replacing: Mutex<()>,
     /// Whether the servers expect the TLS handshake before they send anything.
@@ -146,12 +151,14 @@ impl Broker {
     ) -> Result<Arc<Self>, BrokerError> {
         let events = Arc::new(BrokerEvents::default());
         let is_tls_first = options.tls.comes_first(&options.url).await.unwrap_or(false);
-        let connection = open(&options, &context, &events, 0, is_tls_first).await?;
+        let failover = Arc::new(Failover::new(&context.clock));
+        let connection = open(&options, &context, &events, &failover, 0, is_tls_first).await?;
         let (current, _) = watch::channel(connection);
         Ok(Arc::new(Self {
             options,
             context,
             events,
+            failover,
             current,
             replacing: Mutex::new(()),
             is_tls_first: AtomicBool::new(is_tls_first),
@@ -203,9 +210,9 @@ impl Broker {
         &self.events
     }
 
-    /// Replaces the client of `generation`, unless another caller already has. This counts as a lost connection, because the
-    /// old client's disconnects are no longer recorded.
-    pub(crate) async fn replace(&self, generation: u64) -> Result<(), BrokerError> {
+    /// Replaces and closes the client of `generation`, unless another caller already has. This counts as a lost connection,
+    /// because the old client's disconnects are no longer recorded.
+    async fn replace(&self, generation: u64) -> Result<(), BrokerError> {
         let _one_at_a_time = self.replacing.lock().await;
         if self.current.borrow().generation != generation {
             return Ok(());
@@ -213,9 +220,13 @@ impl Broker {
         tracing::warn!(generation, "replacing the NATS client");
         let was_connected = self.events.is_connected();
         self.events.listen_to(generation + 1, false);
-        match open(&self.options, &self.context, &self.events, generation + 1, self.is_tls_first()).await {
+        match open(&self.options, &self.context, &self.events, &self.failover, generation + 1, self.is_tls_first())
+            .await
+        {
             Ok(connection) => {
-                self.current.send_replace(connection);
+                let old = self.current.send_replace(connection).client;
+                // Any remaining clone or subscription would keep it open. It may not take the command for a while.
+                tokio::spawn(async move { old.drain().await });
                 // Count only after the swap, so that a task that sees the new count also gets the new client.
                 self.events.count_disconnect();
                 Ok(())
@@ -232,16 +243,6 @@ impl Broker {
     pub(crate) async fn replaced(&self, generation: u64) {
         // The sender lives as long as `self`.
         let _ = self.current.subscribe().wait_for(|connection| connection.generation > generation).await;
-    }
-
-    /// Whether the client has died: it accepts no more commands, or reports a connection but writes nothing. A merely
-    /// disconnected client is not dead, since it reconnects automatically.
-    pub(crate) async fn is_dead(&self) -> bool {
-        let client = self.connection().client;
-        match tokio::time::timeout(ROUND_TRIP_TIMEOUT, client.flush()).await {
-            Ok(flushed) => flushed.is_err(),
-            Err(_) => self.events.is_connected(),
-        }
     }
 
     /// Goes to another server, because this one announced that it shuts down.
@@ -271,6 +272,7 @@ async fn open(
     options: &BrokerOptions,
     context: &ServiceContext,
     events: &Arc<BrokerEvents>,
+    failover: &Arc<Failover>,
     generation: u64,
     is_tls_first: bool,
 ) -> Result<Connection, BrokerError> {
@@ -280,16 +282,18 @@ async fn open(
     })?;
     let jitter = Arc::clone(&context.clock);
     let seen = Arc::clone(events);
+    let chooser = Arc::clone(failover);
     let client = options
         .client(context, is_tls_first)?
         .name(format!("{}/{}", context.name, context.instance))
         .reconnect_delay_callback(move |attempts| reconnect_delay(attempts, &jitter))
+        .reconnect_to_server_callback(move |pool, _| std::future::ready(chooser.choose(&pool)))
         .event_callback(move |event| {
             seen.record(generation, &event);
             std::future::ready(())
         })
         .retry_on_initial_connect()
-        .connect(servers(&options.url)?)
+        .connect(failover.with_known(servers(&options.url)?))
         .await
         .map_err(|source| BrokerError::Connect { url: without_secret(&options.url), source })?;
     let jetstream = ContextBuilder::new()
@@ -305,43 +309,6 @@ async fn open(
 fn reconnect_delay(attempts: usize, clock: &SharedClock) -> Duration {
     let backoff = crate::Backoff { first: Duration::from_millis(200), longest: Duration::from_secs(1) };
     crate::base::clock::jittered(backoff.delay(u32::try_from(attempts).unwrap_or(u32::MAX)), &**clock)
-}
-
-impl Broker {
-    /// Whether a round trip to the server succeeds within two seconds. `connection_state()` would not tell: it stays
-    /// `Connected` when the connection task is dead. Nor would `Client::flush`, which returns once the socket has the bytes.
-    pub(crate) async fn is_alive(&self) -> bool {
-        let Connection { client, api, .. } = self.connection();
-        let probe_subject = probe_subject(&api);
-        if !self.events.is_connected() {
-            return false;
-        }
-        // A service that neither publishes nor consumes may lack the permission. Rely on the client's pings instead of being
-        // refused every time.
-        if self.events.refusal(0, &probe_subject).is_some() {
-            return matches!(tokio::time::timeout(ROUND_TRIP_TIMEOUT, client.flush()).await, Ok(Ok(())));
-        }
-        tokio::select! {
-            has_answered = answers(&client, &api) => has_answered,
-            _ = self.events.refused(0, &probe_subject) => true,
-        }
-    }
-}
-
-fn probe_subject(api: &Api) -> String {
-    api.route(format!("$JS.API.STREAM.INFO.{STREAM}"))
-}
-
-/// Whether the server responds within two seconds, which proves that it has read everything sent before.
-///
-/// The client exposes no ping, so this requests the stream info. Any response counts, including an error or "no responders".
-pub(crate) async fn answers(client: &Client, api: &Api) -> bool {
-    let asked = client.request(probe_subject(api), "".into());
-    match tokio::time::timeout(ROUND_TRIP_TIMEOUT, asked).await {
-        Ok(Ok(_)) => true,
-        Ok(Err(error)) => error.kind() == RequestErrorKind::NoResponders,
-        Err(_) => false,
-    }
 }
 
 #[cfg(test)]

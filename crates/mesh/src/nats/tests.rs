@@ -222,14 +222,16 @@ async fn a_client_that_cannot_be_replaced_stays_in_use() {
 /// A replaced client's disconnects are not recorded. A task that still used it would not know that the server may have lost its
 /// writes.
 #[tokio::test]
-async fn replacing_the_client_counts_as_a_disconnect() {
+async fn replacing_the_client_closes_it_and_counts_as_a_disconnect() {
     let nats = Nats::start(NatsOptions::new()).await.unwrap();
     let orders = broker(options(&nats, NatsTls::default())).await;
     orders.events().connected().await;
     let seen = orders.events().disconnects();
-    let _kept_open = orders.connection();
+    let mut subscription = orders.connection().client.subscribe("kept").await.unwrap();
     orders.replace(0).await.unwrap();
     assert!(orders.events().disconnects() > seen);
+    let end = tokio::time::timeout(PATIENCE, futures_util::StreamExt::next(&mut subscription)).await;
+    assert!(end.unwrap().is_none());
 }
 
 #[tokio::test]

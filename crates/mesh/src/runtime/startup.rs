@@ -279,6 +279,7 @@ pub(super) fn spawn<S: DeadLetterStore>(
     let soft = lifecycle.soft();
     let consumed = if *role == Role::Serve { registry.clone() } else { Registry::default() };
     let pool = mesh.as_ref().map(|mesh| mesh.pool().clone());
+    lifecycle.spawn_essential("broker", Arc::clone(broker).watch(soft.clone()));
     lifecycle.spawn_essential("ops", heartbeat::run(Beat::new(context, lifecycle, broker, pool, &consumed)));
     if consumed.is_empty() {
         lifecycle.readiness().holds(Check::Consumer);

@@ -167,6 +167,9 @@ impl<S: DeadLetterStore> Control<S> {
                 detail: Some(format!("{unchecked}{rollback}")),
             });
         }
+        if let Some(detail) = self.context.ops.server_given_up() {
+            readiness.checks.push(CheckReport { name: "jetstream".to_owned(), ok: false, detail: Some(detail) });
+        }
         let versions = self.lifecycle.readiness().versions();
         StatusReply {
             readiness,

@@ -69,7 +69,7 @@ pub(crate) struct Readiness(Arc<Mutex<State>>);
 #[derive(Debug)]
 struct State {
     draining: bool,
-    /// No NATS server can be reached, as opposed to one that refuses this process.
+    /// JetStream cannot be reached, as opposed to a server that refuses this process.
     is_broker_down: bool,
     /// Why the database, which lacks some of the service's work, cannot be used yet.
     recovery: Option<String>,
@@ -153,10 +153,10 @@ impl Readiness {
         }
     }
 
-    /// Records that no NATS server can be reached. A process with a database is then ready even if it has never seen one, because
+    /// Records that JetStream cannot be reached. A process with a database is then ready even if it has never seen it, because
     /// its requests need only the outbox.
-    pub(crate) fn broker_is_down(&self) {
-        self.fails(Check::Broker, "NATS does not answer");
+    pub(crate) fn broker_is_down(&self, reason: impl Into<String>) {
+        self.fails(Check::Broker, reason);
         self.lock().is_broker_down = true;
     }
 

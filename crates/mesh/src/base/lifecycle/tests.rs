@@ -97,13 +97,13 @@ async fn a_broker_outage_leaves_a_process_with_a_database_ready() {
     let never_seen = Readiness::default();
     never_seen.holds(Check::Schema);
     never_seen.holds(Check::Database);
-    never_seen.broker_is_down();
+    never_seen.broker_is_down("no answer");
     assert_eq!(failing(&never_seen), ("broker consumer".to_owned(), true));
     never_seen.holds(Check::Broker);
     assert_eq!(failing(&never_seen), ("consumer".to_owned(), false));
     let without_database = Readiness::default();
     without_database.without_database();
-    without_database.broker_is_down();
+    without_database.broker_is_down("no answer");
     assert!(!without_database.report().ready);
 
     let readiness = all_hold();

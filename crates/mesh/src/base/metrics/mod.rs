@@ -213,7 +213,7 @@ pub(crate) fn consumer_buckets(count: u64) {
     set(Name::ConsumerBuckets, exact(count));
 }
 
-/// Counts a replacement of the pull consumer or its client.
+/// Counts a replacement of the pull consumer.
 pub(crate) fn consumer_rebuilt(reason: &'static str) {
     counter!(Name::ConsumerRebuilds, "reason" => reason).increment(1);
 }
@@ -284,6 +284,11 @@ pub(crate) fn stream_replicas_behind(count: u64) {
 /// Counts a reconnection to the broker.
 pub(crate) fn broker_reconnected() {
     add(Name::BrokerReconnects, 1);
+}
+
+/// Counts a NATS server that was given up.
+pub(crate) fn broker_unanswered() {
+    add(Name::BrokerUnanswered, 1);
 }
 
 /// Records one HTTP exchange. `operation` is the method and the route's template, never a path with ids.

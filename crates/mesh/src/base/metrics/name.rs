@@ -111,9 +111,11 @@ metrics! {
     ReadinessCheck: Gauge "readiness_check" ["check"]
         "1 while the check passes: schema, database, broker, buckets, consumer, program, gap. Some may fail temporarily in a ready process";
     BrokerConnected: Gauge "broker_connected" []
-        "1 while the connection to NATS is responsive, else 0";
+        "1 while JetStream answers over the connection to NATS, else 0";
     BrokerReconnects: Counter "broker_reconnects_total" []
         "Reconnections to NATS";
+    BrokerUnanswered: Counter "broker_unanswered_total" []
+        "Times that a NATS server was given up, because JetStream did not answer through it for ten seconds";
     HttpRequests: Histogram "http_request_seconds" ["operation", "status"]
         "Seconds from the head of a request to the head of its reply";
     IdempotentRequests: Counter "http_idempotency_total" ["operation", "outcome"]

@@ -83,6 +83,7 @@ fn every_metric_is_measured_with_its_labels() {
         janitor_failed("held");
         broker_connected(true);
         broker_reconnected();
+        broker_unanswered();
         stream_used(0.5);
         stream_full_in(3_600.0);
         stream_replicas_behind(1);

@@ -27,6 +27,9 @@ pub(crate) const EVENTS_MAX: usize = 256;
 /// How many waiting retries a heartbeat lists for one subscriber.
 const LISTED_MAX: usize = 20;
 
+/// How long a NATS server that was given up is reported. An operator can reach a replica only after it has moved.
+const GIVEN_UP_REPORTED_FOR: Duration = Duration::from_secs(600);
+
 /// The operational state and events that one process reports to observers.
 ///
 /// Every method returns at once; a lock is held for a few instructions and never across an await.
@@ -52,6 +55,8 @@ pub(crate) struct Board {
     pub(crate) dead_letters: Vec<DeadLetterCounts>,
     pub(crate) relay_error: Option<(Timestamp, String)>,
     server_connections: Option<ServerConnections>,
+    /// When and why the process last gave up a NATS server.
+    server_given_up: Option<(Instant, String)>,
 }
 
 /// The connections of the whole database server, from all of its clients.
@@ -125,6 +130,16 @@ impl Ops {
 
     pub(crate) fn server_connections(&self) -> Option<ServerConnections> {
         self.lock().server_connections
+    }
+
+    pub(crate) fn gave_up_server(&self, cause: String) {
+        self.lock().server_given_up = Some((Instant::now(), cause));
+    }
+
+    /// Describes the NATS server that the process has given up recently, if any.
+    pub(crate) fn server_given_up(&self) -> Option<String> {
+        let (at, cause) = self.lock().server_given_up.clone().filter(|(at, _)| at.elapsed() < GIVEN_UP_REPORTED_FOR)?;
+        Some(format!("{cause}, so a replica gave it up {} s ago", at.elapsed().as_secs()))
     }
 
     /// Sets the dead-letter counts by subscriber.

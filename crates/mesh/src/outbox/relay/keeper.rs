@@ -1,4 +1,4 @@
-//! Renews the relay's leases in a separate task, so that a slow broker cannot make them expire.
+//! Renews the relay's leases in a separate task, so that a slow round cannot make them expire.
 
 use std::collections::HashSet;
 use std::sync::{Arc, Mutex};
@@ -69,13 +69,26 @@ impl Shared {
     }
 }
 
-/// Renews the leases until `stop` is cancelled, then releases them.
-pub(super) async fn keep(pool: PgPool, context: Arc<ServiceContext>, shared: Arc<Shared>, stop: CancellationToken) {
+/// Renews the leases until `stop` is cancelled, then releases them. While JetStream is [silent](crate::nats::Broker::silence),
+/// they are left to expire, so that a replica which can publish takes them.
+pub(super) async fn keep(
+    pool: PgPool,
+    context: Arc<ServiceContext>,
+    shared: Arc<Shared>,
+    mut silence: watch::Receiver<bool>,
+    stop: CancellationToken,
+) {
     let owner = context.instance;
     let label = format!("{}@{} pid {}", context.name, context.build, std::process::id());
     let mut is_reachable = true;
     let mut session = Session::of(pool.clone(), &context.links);
     while !stop.is_cancelled() {
+        if *silence.borrow_and_update() {
+            tracing::warn!("JetStream does not answer, so the relay stops renewing its leases");
+            shared.held.send_modify(|held| *held = HeldLeases { renewal: held.renewal + 1, ..HeldLeases::default() });
+            stop.run_until_cancelled(silence.wait_for(|is_silent| !is_silent)).await;
+            continue;
+        }
         let mut pause = RENEWAL;
         let renewal = async {
             let mut connection = session.take().await?;
@@ -107,6 +120,7 @@ pub(super) async fn keep(pool: PgPool, context: Arc<ServiceContext>, shared: Arc
         tokio::select! {
             () = tokio::time::sleep(jittered(pause, &*context.clock)) => {}
             () = shared.renew_now.notified() => {}
+            Ok(()) = silence.changed() => {}
             () = stop.cancelled() => {}
         }
     }

@@ -154,8 +154,9 @@ impl Relay {
         let soft = self.soft.child_token();
         let ends_the_relay = soft.clone().drop_guard();
         let keeper_stop = CancellationToken::new();
-        let keeper =
-            keeper::keep(self.pool.clone(), Arc::clone(&self.context), Arc::clone(&self.shared), keeper_stop.clone());
+        let shared = Arc::clone(&self.shared);
+        let silence = self.broker.silence();
+        let keeper = keeper::keep(self.pool.clone(), Arc::clone(&self.context), shared, silence, keeper_stop.clone());
         let keeper = tokio::spawn(async move {
             let _guard = ends_the_relay;
             keeper.await;
@@ -197,7 +198,7 @@ impl Relay {
         self.take_in(moved);
         self.follow_leases();
         if self.reader.holds_nothing() {
-            metrics::relay_state(RelayState::Idle);
+            metrics::relay_state(if *self.broker.silence().borrow() { RelayState::Stalled } else { RelayState::Idle });
             self.wait_for_leases(soft).await;
             return Ok(());
         }
@@ -281,9 +282,6 @@ impl Relay {
         self.ahead = ahead?;
         if !matches!(ended, Ok(RoundEnd::Stored)) {
             self.drop_ahead();
-        }
-        if self.publisher.replace_leaky_client().await {
-            self.stream = None;
         }
         match ended? {
             RoundEnd::Stored | RoundEnd::Partly => Ok(()),

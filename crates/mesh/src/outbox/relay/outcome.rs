@@ -1,10 +1,11 @@
 //! Classifies the broker's reply to a publish. Every reply is interpreted here and nowhere else. No I/O.
 
+use async_nats::client::{PublishError, PublishErrorKind};
 use async_nats::jetstream;
-use async_nats::jetstream::context::{PublishError, PublishErrorKind};
 use async_nats::jetstream::publish::PublishAck;
+use async_nats::jetstream::response::Response;
 
-use crate::nats::{passes, server_error};
+use crate::nats::passes;
 
 /// The outcome of publishing a row.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -32,7 +33,7 @@ pub(super) fn at(sequence: u64) -> Publication {
 
 /// Classifies an acknowledgement. A duplicate is a success with the first copy's sequence, unless that sequence is `lost`,
 /// where the stream is known to no longer hold the event.
-pub(super) fn from_ack(ack: &PublishAck, lost: Option<i64>) -> Publication {
+fn from_ack(ack: &PublishAck, lost: Option<i64>) -> Publication {
     match i64::try_from(ack.sequence) {
         Ok(sequence) if ack.duplicate && lost == Some(sequence) => Publication::Remembered,
         Ok(sequence) if sequence > 0 => Publication::Stored(sequence),
@@ -40,26 +41,27 @@ pub(super) fn from_ack(ack: &PublishAck, lost: Option<i64>) -> Publication {
     }
 }
 
-/// Classifies the error of a single publish. A missing permission looks like a timeout here; only the client's events reveal it.
-pub(super) fn from_error(error: &PublishError) -> Publication {
+/// Classifies the reply to a single publish. A missing permission gets none; only the client's events reveal it.
+pub(super) fn from_reply(reply: &[u8], lost: Option<i64>) -> Publication {
+    match serde_json::from_slice(reply) {
+        Ok(Response::Ok(ack)) => from_ack(&ack, lost),
+        Ok(Response::Err { error }) => from_server_error(&error),
+        // "No responders", as while the stream has no leader.
+        Err(_) if reply.is_empty() => Publication::Unknown("no stream found for the subject".to_owned()),
+        Err(error) => Publication::Unknown(format!("the reply is not an acknowledgement: {error}")),
+    }
+}
+
+/// Classifies the client's refusal to send a message.
+pub(super) fn from_unsent(error: &PublishError) -> Publication {
     match error.kind() {
-        // No leader, a restart, a lost connection and a full window are all transient.
-        PublishErrorKind::StreamNotFound
-        | PublishErrorKind::TimedOut
-        | PublishErrorKind::BrokenPipe
-        | PublishErrorKind::MaxAckPending => Publication::Unknown(error.to_string()),
         PublishErrorKind::MaxPayloadExceeded => Publication::Refused(error.to_string()),
-        PublishErrorKind::WrongLastMessageId | PublishErrorKind::WrongLastSequence | PublishErrorKind::Other => {
-            match server_error(error) {
-                Some(server) => from_server_error(server),
-                None => Publication::Unknown(error.to_string()),
-            }
-        }
+        PublishErrorKind::InvalidSubject | PublishErrorKind::Send => Publication::Unknown(error.to_string()),
     }
 }
 
 /// Classifies an error that the stream returned.
-pub(super) fn from_server_error(error: &jetstream::Error) -> Publication {
+fn from_server_error(error: &jetstream::Error) -> Publication {
     let text = error.to_string();
     if passes(error) { Publication::Unknown(text) } else { Publication::Refused(text) }
 }
@@ -90,9 +92,8 @@ mod tests {
 
     #[test]
     fn transient_errors_do_not_count_against_the_row() {
-        for kind in [PublishErrorKind::StreamNotFound, PublishErrorKind::TimedOut, PublishErrorKind::BrokenPipe] {
-            assert!(matches!(from_error(&PublishError::new(kind)), Publication::Unknown(_)), "{kind:?}");
-        }
+        assert!(matches!(from_reply(b"", None), Publication::Unknown(_)), "no responders");
+        assert!(matches!(from_unsent(&PublishError::new(PublishErrorKind::Send)), Publication::Unknown(_)));
         let full = answered(503, 10077);
         assert_eq!(full.error_code(), ErrorCode(10077));
         assert!(matches!(from_server_error(&full), Publication::Unknown(_)), "a full stream is backpressure");
@@ -103,8 +104,7 @@ mod tests {
 
     #[test]
     fn a_refusal_of_this_message_counts_against_the_row() {
-        let too_large = answered(400, 10054);
-        let error = PublishError::with_source(PublishErrorKind::Other, too_large);
-        assert!(matches!(from_error(&error), Publication::Refused(_)));
+        let too_large = br#"{"error":{"code":400,"err_code":10054,"description":"too large"},"stream":"EVT","seq":0}"#;
+        assert!(matches!(from_reply(too_large, None), Publication::Refused(_)));
     }
 }

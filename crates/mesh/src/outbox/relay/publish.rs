@@ -1,24 +1,20 @@
 //! Publishes rows to JetStream and collects the outcome of each. Nothing here touches the database.
 
 use std::collections::{HashMap, HashSet};
-use std::future::IntoFuture;
 use std::sync::Arc;
 
-use async_nats::jetstream::context::PublishError;
-use async_nats::jetstream::message::PublishMessage;
-use async_nats::jetstream::publish::PublishAck;
-use futures_util::stream::FuturesUnordered;
-use futures_util::{FutureExt, StreamExt};
-use tokio::time::Instant;
+use async_nats::{SubscribeError, Subscriber};
+use futures_util::StreamExt;
+use tokio::time::{Instant, sleep, timeout_at};
 
 use super::ahead::Prepared;
 use super::outcome::{self, Publication};
 use super::row::Row;
 use crate::base::context::ServiceContext;
-use crate::base::failpoints;
+use crate::base::{failpoints, patience};
 use crate::nats::batch::{self, BatchEnd};
 use crate::nats::method::{BATCH_MAX, Method, MethodChoice};
-use crate::nats::{Broker, Since};
+use crate::nats::{ACK_TIMEOUT, Broker, Connection, Since};
 
 /// Publishes rounds of rows.
 #[derive(Debug)]
@@ -28,12 +24,28 @@ pub(super) struct Publisher {
     methods: MethodChoice,
     /// Whether the outcome of the last batch is unknown.
     batch_in_doubt: bool,
-    /// Acknowledgements that never came. Each leaks an entry in the client, so after many the client is replaced.
-    lost_acks: u64,
+    inbox: Option<Inbox>,
 }
 
-/// Lost acknowledgements after which the client is replaced (about 7 MB of leaked entries).
-const LOST_ACKS_MAX: u64 = 10_000;
+/// The subscription for the acknowledgements of single messages. The client's own requests would each leak an entry if they get
+/// no reply, as a forbidden publish never does.
+#[derive(Debug)]
+struct Inbox {
+    /// The generation of its client.
+    generation: u64,
+    prefix: String,
+    replies: Subscriber,
+    /// The number of messages sent, which makes each reply subject unique.
+    sent: u64,
+}
+
+impl Inbox {
+    async fn open(Connection { client, generation, .. }: &Connection) -> Result<Self, SubscribeError> {
+        let prefix = client.new_inbox();
+        let replies = client.subscribe(format!("{prefix}.*")).await?;
+        Ok(Self { generation: *generation, prefix, replies, sent: 0 })
+    }
+}
 
 /// A round's publish method and its outcomes, one per row.
 #[derive(Debug)]
@@ -44,7 +56,7 @@ pub(super) struct Round {
 
 impl Publisher {
     pub(super) fn new(broker: Arc<Broker>, context: Arc<ServiceContext>) -> Self {
-        Self { broker, context, methods: MethodChoice::default(), batch_in_doubt: false, lost_acks: 0 }
+        Self { broker, context, methods: MethodChoice::default(), batch_in_doubt: false, inbox: None }
     }
 
     /// Chooses the method for the round after one of this size. `None` while a batch is in doubt.
@@ -128,59 +140,78 @@ impl Publisher {
     }
 
     async fn wave(&mut self, rows: &[Row], wave: &[usize]) -> Vec<(usize, Publication)> {
-        let jetstream = self.broker.connection().jetstream;
         let since = Since::now(self.broker.events());
+        let connection = self.broker.connection();
+        // The client's buffer does not drain while it is disconnected.
+        let deadline = Instant::now() + patience::limit(ACK_TIMEOUT);
+        let unsent = || Publication::Unknown("the NATS client takes no messages".to_owned());
+        let mut inbox = match self.inbox.take().filter(|inbox| inbox.generation == connection.generation) {
+            Some(inbox) => inbox,
+            None => match timeout_at(deadline, Inbox::open(&connection)).await {
+                Ok(Ok(inbox)) => inbox,
+                Ok(Err(_)) | Err(_) => return wave.iter().map(|&index| (index, unsent())).collect(),
+            },
+        };
         let mut settled = Vec::with_capacity(wave.len());
-        let mut open = HashSet::with_capacity(wave.len());
-        let sent = FuturesUnordered::new();
+        let mut open = HashMap::with_capacity(wave.len());
         for &index in wave {
-            match rows[index].wire_headers() {
+            let row = &rows[index];
+            match row.wire_headers() {
                 Err(error) => settled.push((index, Publication::Refused(error.to_string()))),
                 Ok(headers) => {
-                    let message = PublishMessage::build().payload(rows[index].payload.clone()).headers(headers);
-                    match jetstream.send_publish(rows[index].subject.clone(), message).await {
-                        Ok(ack) => {
-                            open.insert(index);
-                            sent.push(ack.into_future().map(move |ack| (index, ack)));
+                    inbox.sent += 1;
+                    let reply = format!("{}.{}", inbox.prefix, inbox.sent);
+                    let (subject, payload) = (row.subject.clone(), row.payload.clone());
+                    let sending =
+                        connection.client.publish_with_reply_and_headers(subject, reply.clone(), headers, payload);
+                    match timeout_at(deadline, sending).await {
+                        Ok(Ok(())) => {
+                            open.insert(reply, index);
                         }
-                        Err(error) => settled.push((index, outcome::from_error(&error))),
+                        Ok(Err(error)) => settled.push((index, outcome::from_unsent(&error))),
+                        Err(_) => settled.push((index, unsent())),
                     }
                 }
             }
             failpoints::hit("relay.mid_batch");
         }
         failpoints::hit("relay.after_publish_before_ack");
-        self.acknowledgements(rows, sent, open, since, &mut settled).await;
+        self.acknowledgements(rows, &mut inbox.replies, open, since, &mut settled).await;
+        self.inbox = Some(inbox);
         if settled.iter().any(|(_, outcome)| matches!(outcome, Publication::Stored(_))) {
             self.batch_in_doubt = false;
         }
         settled
     }
 
-    /// Waits until every sent row has an outcome.
+    /// Waits until every sent row has an outcome. `open` has their indexes by reply subject.
     async fn acknowledgements(
-        &mut self,
+        &self,
         rows: &[Row],
-        mut sent: FuturesUnordered<impl Future<Output = (usize, Result<PublishAck, PublishError>)>>,
-        mut open: HashSet<usize>,
+        replies: &mut Subscriber,
+        mut open: HashMap<String, usize>,
         since: Since,
         settled: &mut Vec<(usize, Publication)>,
     ) {
-        let events = Arc::clone(self.broker.events());
+        let events = self.broker.events();
         let disconnected = events.disconnected_since(since.disconnects);
         let refused = events.refused_since(since.refusals);
-        tokio::pin!(disconnected, refused);
-        while !open.is_empty() {
+        let timed_out = sleep(patience::limit(ACK_TIMEOUT));
+        tokio::pin!(disconnected, refused, timed_out);
+        let why = loop {
+            if open.is_empty() {
+                return;
+            }
             tokio::select! {
-                Some((index, ack)) = sent.next() => if open.remove(&index) {
-                    settled.push((index, self.judge(&rows[index], ack)));
+                biased;
+                Some(reply) = replies.next() => if let Some(index) = open.remove(reply.subject.as_str()) {
+                    settled.push((index, outcome::from_reply(&reply.payload, rows[index].lost_sequence)));
                 },
                 // A refused publish is never acknowledged: waiting out the time-out would hold up the other keys.
                 seen = &mut refused => {
                     refused.set(events.refused_since(seen));
-                    open.retain(|&index| match events.refusal(since.refusals, &rows[index].subject) {
+                    open.retain(|_, &mut index| match events.refusal(since.refusals, &rows[index].subject) {
                         Some(words) => {
-                            self.lost_acks += 1;
                             settled.push((index, Publication::Refused(words)));
                             false
                         }
@@ -188,36 +219,11 @@ impl Publisher {
                     });
                 }
                 // No acknowledgement arrives after a lost connection either.
-                () = &mut disconnected => {
-                    self.lost_acks += open.len() as u64;
-                    let lost = || Publication::Unknown("the connection was lost before the acknowledgement".to_owned());
-                    settled.extend(open.drain().map(|index| (index, lost())));
-                }
+                () = &mut disconnected => break "the connection was lost before the acknowledgement",
+                () = &mut timed_out => break "timed out waiting for the acknowledgement",
             }
-        }
-    }
-
-    fn judge(&mut self, row: &Row, ack: Result<PublishAck, PublishError>) -> Publication {
-        match ack {
-            Ok(ack) => outcome::from_ack(&ack, row.lost_sequence),
-            Err(error) => {
-                self.lost_acks += 1;
-                outcome::from_error(&error)
-            }
-        }
-    }
-
-    /// Replaces the client if it has leaked too many entries. Returns whether it did.
-    pub(super) async fn replace_leaky_client(&mut self) -> bool {
-        if self.lost_acks < LOST_ACKS_MAX {
-            return false;
-        }
-        self.lost_acks = 0;
-        let generation = self.broker.connection().generation;
-        if let Err(error) = self.broker.replace(generation).await {
-            tracing::warn!(%error, "the NATS client could not be replaced");
-        }
-        true
+        };
+        settled.extend(open.into_values().map(|index| (index, Publication::Unknown(why.to_owned()))));
     }
 }
 
