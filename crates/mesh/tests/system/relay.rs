@@ -7,3 +7,4 @@ mod database_faults;
 mod late_commits;
 mod refused;
 mod replicas;
+mod servers;

@@ -78,7 +78,8 @@ pub(super) fn jetstream(error: &RequestError) -> Option<Check> {
 
 /// The failed check for JetStream being fully or partly unavailable.
 pub(super) fn jetstream_unavailable(detail: String) -> Check {
-    let remedy = "start the nats-servers that are down, one after the other: of three, two have to run";
+    let remedy =
+        "start the nats-servers that are down, one after the other: of three, two have to run and reach each other";
     Check::failed(Finding::JetstreamAway, "JetStream", detail, remedy)
 }
 
