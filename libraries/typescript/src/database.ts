@@ -5,6 +5,7 @@ import { limit, within } from "./deadline.ts";
 import { spell } from "./duration.ts";
 import { messageOf, Reject, RetryAfter } from "./errors.ts";
 import { Busy, Interruption, isUnavailable, LostCommit, Outage, serverError } from "./failure.ts";
+import { setLockTimeout } from "./lock-limit.ts";
 import { checkSandbox, OutsideSandbox } from "./sandbox.ts";
 
 /** Runs one statement without parameters, and returns its rows. */
@@ -12,13 +13,16 @@ export type Query = (text: string) => Promise<Record<string, unknown>[]>;
 
 /** An adapter for a driver or an ORM. `Db` is its transaction, which handlers get as `tx.db`. */
 export interface Database<Db> {
-  /** Begins, and commits unless `work` rejects. `timeoutMs` is the handler's, for a limit of the ORM's. */
-  transaction<Result>(work: (db: Db) => Promise<Result>, timeoutMs: number): Promise<Result>;
+  /**
+   * Begins, and commits unless `work` rejects. `timeoutMs` is the handler's, for a limit of the ORM's. The library's
+   * adapters send `lockTimeoutMs` with the begin. Yours may ignore it, and the library then sets it with a statement.
+   */
+  transaction<Result>(work: (db: Db) => Promise<Result>, timeoutMs: number, lockTimeoutMs?: number): Promise<Result>;
   /** Runs one statement, whose parameters are `$1` and so on, and returns its rows. */
   query(db: Db, text: string, values: string[]): Promise<Record<string, unknown>[]>;
   /** Runs a health check on a connection that waits for no handler. Without this, the check takes a transaction. */
   inspect?(check: (query: Query) => Promise<void>): Promise<void>;
-  /** The connections in use and the pool's limit, so that the sidecar leaves some to requests. */
+  /** The connections in use and the pool's limit, so that neither deliveries nor requests take them all. */
   poolUse?(): { used: number; most: number } | undefined;
   close(): Promise<void>;
 }
@@ -88,6 +92,7 @@ export async function transact<Db, Result>(
   database: Database<Db>,
   timeoutMs: number,
   work: Work<Db, Result>,
+  lockTimeoutMs?: number,
 ): Promise<Result> {
   // An ORM whose rollback fails throws that error in place of ours, so ours is kept here.
   let ended: { by: unknown } | undefined;
@@ -96,6 +101,9 @@ export async function transact<Db, Result>(
     phase = "work";
     try {
       await checkSandbox((text) => database.query(db, text, []));
+      if (lockTimeoutMs && sessionOf(db)?.lockTimeoutMs !== lockTimeoutMs) {
+        await database.query(db, `select ${setLockTimeout(lockTimeoutMs)}`, []);
+      }
       const end = await work(db);
       if (!(end instanceof Rollback)) {
         phase = "commit";
@@ -108,7 +116,7 @@ export async function transact<Db, Result>(
     throw new Error("rolled back");
   };
   try {
-    return await database.transaction(attempt, timeoutMs);
+    return await database.transaction(attempt, timeoutMs, lockTimeoutMs);
   } catch (error) {
     if (ended?.by instanceof Rollback) return ended.by.result as Result;
     const isDecided = error instanceof RetryAfter || error instanceof Interruption;

@@ -13,6 +13,8 @@ import type { AnyEvent } from "./event.ts";
 import { isConflict, LostCommit, serverError } from "./failure.ts";
 import { recordingRows } from "./found-rows.ts";
 import type { Hint } from "./hint.ts";
+import { isLockTimeout, type LockLimit } from "./lock-limit.ts";
+import { REFUSED } from "./queue.ts";
 import { toReply, type ReplyData } from "./reply.ts";
 import type { Pattern } from "./route.ts";
 import type { Secrets } from "./secrets.ts";
@@ -95,8 +97,9 @@ export interface Operation<Db> extends Emitter {
   readonly waitSeconds: number;
   /** The last read of an outcome in each lane. */
   readonly lanes: Promise<unknown>[];
-  /** Runs a request in a transaction that it may share with others. Absent if requests always run alone. */
-  readonly runBatched: ((request: Accepted<Db>) => Promise<Executed>) | undefined;
+  readonly lockLimit: LockLimit;
+  /** Runs a request whose body has `bytes` bytes in its turn, alone or in a batch. `signal` aborts if its client leaves. */
+  readonly submit: (request: Accepted<Db>, signal: AbortSignal, bytes: number) => Promise<Executed>;
 }
 
 /** A request as `mesh.claim_request` takes it. */
@@ -116,8 +119,8 @@ export interface Accepted<Db> {
   readonly hint: Hint;
   readonly operation: Operation<Db>;
   readonly context: Context;
-  /** Encrypts its reply, if it has an `Idempotency-Key`. */
-  readonly replyKey: Buffer | undefined;
+  /** Derives the key for its reply, if it has an `Idempotency-Key`. That can be slow, so a refused request skips it. */
+  readonly replyKey: (() => Promise<Buffer>) | undefined;
   /** The argument of `mesh.claim_request`, without the request's secrets. */
   readonly claim: string;
   /** The argument for a key that an older build has stored, with a fingerprint of the secrets too. */
@@ -147,7 +150,7 @@ const PAUSE_MS = 20;
 export function lostRace(error: unknown): "unique key" | "serialization" | undefined {
   const code = serverError(error)?.code ?? "";
   if (code === "23505") return "unique key";
-  return isConflict(code) || code === "55P03" ? "serialization" : undefined;
+  return isConflict(code) ? "serialization" : undefined;
 }
 
 /** Runs the handler of a claimed request. `stored` is the reply for a repeated one. */
@@ -155,11 +158,12 @@ export async function handleRequest<Db>(
   claim: Claim<Db>,
   { operation, context, input, replyKey, claim: submitted }: Accepted<Db>,
 ): Promise<{ effects: Effect[]; reply: ReplyData; stored: StoredReply; flow: string | undefined }> {
+  const key = await replyKey?.();
   const [{ handle }, { body, path }] = [operation, input()];
   const run = () => runHandler(claim, operation, context, (tx) => handle(tx as never, body as never, path as never));
   const { result, effects, flow } = await recordingRows(claim, operation, () => recordedInput(submitted), run);
   const reply = toReply(result);
-  const stored = { status: reply.status, encrypted: replyKey && encryptReply(replyKey, reply) };
+  const stored = { status: reply.status, encrypted: key && encryptReply(key, reply) };
   return { effects, reply, stored, flow };
 }
 
@@ -169,17 +173,25 @@ function recordedInput(submitted: string): string | undefined {
   return recorded ? JSON.stringify([path, body]) : undefined;
 }
 
-/** Runs a request in a transaction of its own. `lost` is a commit of it that got no answer. */
-export async function execute<Db>(request: Accepted<Db>, lost?: LostCommit): Promise<Executed> {
+/**
+ * Runs a request in a transaction of its own. Only a client's request has a `signal`, and only its waits for locks are
+ * limited. `lost` is a commit of it that got no answer.
+ */
+export async function execute<Db>(request: Accepted<Db>, signal?: AbortSignal, lost?: LostCommit): Promise<Executed> {
   const { database } = request;
+  const lockLimit = signal && request.operation.lockLimit;
+  let hasBegun = false;
   let hasEffects = false;
   const run: Work<Db, Executed> = async (db) => {
+    // Deliveries and the application's own routes use the pool too, so the request may have waited again after its turn.
+    if (!hasBegun && signal?.aborted) throw REFUSED;
+    hasBegun = true;
     let claim: Claimed = await call(database, db, "claim_request", request.claim);
     if ("unscoped" in claim && request.unscopedClaim) {
       claim = await call<Db, Claimed>(database, db, "claim_request", request.unscopedClaim);
     }
     if ("reply" in claim) {
-      const first = claim.encrypted && request.replyKey && decryptReply(request.replyKey, claim.encrypted);
+      const first = claim.encrypted && request.replyKey && decryptReply(await request.replyKey(), claim.encrypted);
       return new Rollback(first ? { reply: first, replayed: true } : claim);
     }
     // The key is free, so no earlier run has committed.
@@ -193,12 +205,13 @@ export async function execute<Db>(request: Accepted<Db>, lost?: LostCommit): Pro
   };
   for (let runs = 1; ; runs++) {
     try {
-      const executed = await transact(database, TIMEOUT_MS, run);
+      const executed = await transact(database, TIMEOUT_MS, run, lockLimit?.milliseconds());
       // A database that has just restarted turns the claim down, which says nothing about the lost commit.
       if (lost && executed.reply.status === 503 && !executed.replayed) throw lost;
       if (hasEffects) request.hint.send();
       return executed;
     } catch (error) {
+      if (isLockTimeout(error)) lockLimit?.noteTimeout();
       // With a key, another run finds out whether a commit without an answer has succeeded.
       const canRerun = error instanceof LostCommit ? request.replyKey : lostRace(error);
       if (error instanceof LostCommit) lost = error;

@@ -7,6 +7,7 @@ import type { Flow } from "./flow.ts";
 import { Hint } from "./hint.ts";
 import type { PublisherOptions } from "./http/record.ts";
 import type { Operation } from "./operation.ts";
+import { RequestQueue } from "./queue.ts";
 import type { Redo } from "./redo.ts";
 import { copyForLog } from "./report.ts";
 import type { SagaDefinition, Step } from "./step.ts";
@@ -34,15 +35,17 @@ export interface ServiceOptions<Db> {
    * - Otherwise the connection is silent. The library replaces it and the idle connections, reports an outage, and ends
    *   the transaction at the server. Your other queries on that pool also fail when their connection is silent, except
    *   behind a pooler.
+   * - Requests of operations hold at most seven eighths of the pool, so that deliveries always get a connection. The
+   *   others wait in a queue: see `Service.operation`. Your own routes do not pass through that queue.
    * - If no connection becomes free in ten seconds, or in the pool's `connectionTimeoutMillis`, a delivery waits and a
-   *   request gets 503.
+   *   request whose turn has come gets 503.
    * - If a delivery outlives its `timeout`, the library rolls it back and returns the connection to the pool.
    *
    * With Prisma 6's Rust engine, another driver for Prisma, or a `Database` that you write, the library cannot reach
    * the connection. It still tells outages from failures. But it notices neither silence nor savepoints, and it is up
    * to the adapter to refuse queries after the handler has ended. Handlers share no transactions there, `joinPool`
    * fails, and `outsideTransaction` uses the client's own pool. The library cannot guard the client behind a `Database`
-   * that you write.
+   * that you write. Without `Database.poolUse`, 14 requests run at once, as on a pool of 16.
    */
   db?: Database<Db> | ((url: string) => Database<Db>);
   /**
@@ -57,8 +60,8 @@ export interface ServiceOptions<Db> {
    */
   batch?: number;
   /**
-   * Reports a failed handler or request, and why a part runs alone; by default on the standard error. It gets
-   * a copy of the error, without secrets and without the values of the event or the request.
+   * Reports a failed handler or request, an overload, and why a part runs alone; by default on the standard error. It
+   * gets a copy of the error, without secrets and without the values of the event or the request.
    */
   log?: (message: string, error: unknown) => void;
 }
@@ -101,6 +104,10 @@ export class Registry<Db> {
   /** The requests that wait for an outcome. */
   readonly waits: Set<AbortController> = new Set();
   readonly hint: Hint = new Hint();
+  readonly queue: RequestQueue = new RequestQueue(
+    () => this.connected?.poolUse?.()?.most,
+    () => this.log("is overloaded:", "requests arrive faster than they are served, so the excess gets 503"),
+  );
   isStopping = false;
   /** The adapter in use, once there is one. */
   connected: Database<Db> | undefined;

@@ -2,12 +2,13 @@
 
 import type { z } from "zod";
 
-import { batchRequests } from "./batch/requests.ts";
+import { queueRequests } from "./batch/requests.ts";
 import { milliseconds } from "./duration.ts";
 import type { Publishing, RequestTx } from "./effects.ts";
 import type { AnyEvent, Data } from "./event.ts";
 import type { Flow } from "./flow.ts";
 import type { PublisherOptions } from "./http/record.ts";
+import { LockLimit } from "./lock-limit.ts";
 import { main, type Address } from "./main.ts";
 import { WAIT_SECONDS_MAX, type OperationOptions } from "./operation.ts";
 import { declarePublisher, type Publisher } from "./publisher.ts";
@@ -120,8 +121,13 @@ export class Service<Db> {
    * - The problem details of a `Problem` that you throw, after a rollback.
    * - 422 with each invalid field if the body does not fit its type, 400 or 415 if it is not JSON, and 413 if it
    *   exceeds 256 KiB. The handler does not run.
-   * - 409 after a unique violation, and 503 after a deadlock, a serialization failure or a lock timeout. In these cases
-   *   the handler first runs up to three times in all, so keep outside effects out of it.
+   * - 409 after a unique violation, and 503 after a deadlock or a serialization failure. In these cases the handler
+   *   first runs up to three times in all, so keep outside effects out of it.
+   * - 503 with `Retry-After` if the request has waited two seconds for its turn. The service is then overloaded: until
+   *   its queue is empty, the newest request goes first, and none waits longer than 250 ms. A request whose client has
+   *   left does not begin, but one that has begun finishes.
+   * - 503 with `Retry-After` if a statement has waited two seconds for a lock. The operation's requests then wait only
+   *   100 ms, until none has timed out for two seconds. To wait longer, run `set local lock_timeout`.
    * - 503 if the database is unavailable or cancels a statement, and 500 for any other error. The cause goes to the
    *   log.
    *
@@ -148,7 +154,7 @@ export class Service<Db> {
     const name = options.name ?? (route.toLowerCase().match(/[a-z0-9]+/g) ?? []).join("-");
     const emitter = registry.emitter("operation", name, options, handle);
     const lanes = [Promise.resolve(), Promise.resolve()];
-    const runBatched = batchRequests(registry, registry.batchOf(route, { ...options, batch: options.batch ?? 1 }));
+    const submit = queueRequests(registry, registry.batchOf(route, { ...options, batch: options.batch ?? 1 }));
     const waitSeconds = Math.min(milliseconds(options.wait ?? 0) / 1000, WAIT_SECONDS_MAX);
     let found: Secrets | undefined;
     // The fields of a recursive type cannot be read while it is being declared.
@@ -156,7 +162,8 @@ export class Service<Db> {
       const marked = () => [body, options.path].flatMap((type) => (type ? personalFields(type) : []));
       return (found ??= { personal: [...marked(), ...(options.personal ?? [])], secret: options.secret });
     };
-    const operation = { ...emitter, route, pattern, body, options, handle, secrets, waitSeconds, lanes, runBatched };
+    const lockLimit = new LockLimit();
+    const operation = { ...emitter, route, pattern, body, options, handle, secrets, waitSeconds, lanes, lockLimit, submit };
     registry.operations.set(name, operation);
     return redoable({}, operation, registry.redos);
   }

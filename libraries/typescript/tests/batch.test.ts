@@ -17,6 +17,7 @@ import type { Emitter } from "../src/effects.ts";
 import { Outage } from "../src/failure.ts";
 import * as sagamesh from "../src/index.ts";
 import { event, Problem, Reject, type Database, type RequestTx, type Tx } from "../src/index.ts";
+import { RequestQueue, type Waiter } from "../src/queue.ts";
 import { withTicket } from "../src/testing/ticket.ts";
 import { posted, send, stopClock } from "./harness.ts";
 import { ORMS, type Orm } from "./orms.ts";
@@ -308,13 +309,15 @@ await test("the first request of a burst waits for the others only soon after a 
   let now = 0;
   t.mock.method(performance, "now", () => now);
   const sizes: number[] = [];
-  const batcher = new Batcher<(value: unknown) => void>(128, (members) => {
+  const queue = new RequestQueue(() => 16, assert.fail);
+  const waiter = { signal: new AbortController().signal, refuse: assert.fail };
+  const batcher = new Batcher<Waiter & { answer: (value: unknown) => void }>(queue, 128, (members) => {
     sizes.push(members.length);
-    for (const answer of members) setImmediate(answer, undefined);
+    for (const { answer } of members) setImmediate(answer, undefined);
     return Promise.resolve(members.map(() => 0.1));
   });
   const burst = async (length: number) => {
-    await Promise.all(Array.from({ length }, () => new Promise((answer) => batcher.add(answer))));
+    await Promise.all(Array.from({ length }, () => new Promise((answer) => batcher.add({ ...waiter, answer }))));
     return sizes.splice(0);
   };
   await burst(1);

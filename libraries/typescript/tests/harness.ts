@@ -1,5 +1,6 @@
 // Drives a service as the sidecar or a client would, on a database that only records its statements.
 
+import type { Socket } from "node:net";
 import { mock } from "node:test";
 
 import { allowPatience } from "../src/deadline.ts";
@@ -49,13 +50,10 @@ export async function send<Db>(
   line: string,
   body: unknown,
   headers: Record<string, string> = {},
+  socket: Partial<Socket> = { remoteAddress: "127.0.0.1" },
 ) {
   const [method = "", url = ""] = line.split(" ");
-  const message = {
-    url,
-    headers: { "content-type": "application/json", ...headers },
-    socket: { remoteAddress: "127.0.0.1" },
-  };
+  const message = { url, headers: { "content-type": "application/json", ...headers }, socket };
   const bytes = Buffer.isBuffer(body) ? body : Buffer.from(JSON.stringify(body) ?? "");
   const response = await route(service.registry, method, url)?.({ message, raw: message, body: [bytes] });
   if (!response) throw new Error(`no route for ${line}`);

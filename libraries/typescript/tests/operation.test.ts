@@ -139,7 +139,7 @@ await test("after a failure of the database, a request has the runs and the resp
     ["commit", postgresError("23505"), {}, 3, 409, /exists already/],
     ["apply", postgresError("40001"), {}, 3, 503, /too many requests change/],
     ["apply", postgresError("40P01"), {}, 3, 503, /too many requests change/],
-    ["apply", postgresError("55P03"), {}, 3, 503, /too many requests change/],
+    ["apply", postgresError("55P03"), {}, 1, 503, /too long for a lock/],
     ["apply", postgresError("57014"), {}, 1, 503, /took too long/],
     ["apply", postgresError("57P01"), key, 1, 503, /does not answer/],
     ["apply", postgresError("23514"), {}, 1, 500, /inside the service/],

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
-import { setTimeout as sleep } from "node:timers/promises";
+import { setImmediate, setTimeout as sleep } from "node:timers/promises";
 
 import pg from "pg";
 import { z } from "zod";
@@ -18,6 +18,8 @@ import { decryptReply, deriveReplyKey } from "../src/encryption.ts";
 import { event } from "../src/event.ts";
 import { describeFlow } from "../src/flow.ts";
 import { encodeRecord } from "../src/http/record.ts";
+import { LockLimit } from "../src/lock-limit.ts";
+import { RequestQueue } from "../src/queue.ts";
 import { forLog, withoutSecrets } from "../src/redaction.ts";
 import { choices, variants, type Schema } from "../src/samples.ts";
 import { holdsSecret, isSecret } from "../src/secrets.ts";
@@ -35,6 +37,13 @@ type Call =
   | { call: "enough"; size: number }
   | { call: "overdue"; ms: number | null };
 
+type QueueCall = { begun?: number[]; refused?: number[] } & (
+  | { call: "arrive" | "leave" | "finish"; requests: number[] }
+  | { call: "wait"; ms: number }
+  | { call: "lock_timeout"; operation: string }
+  | { call: "lock_limit"; operation: string; ms: number }
+);
+
 interface Request {
   path: string;
   parameters: object;
@@ -48,6 +57,10 @@ interface Request {
 interface Files {
   "flow-cases.json": { deadlines: { within_ms: number; within_seconds: number }[] };
   "plain-statements.json": { plain: string[]; not_plain: { reason: string; statements: string[] }[] };
+  "queue-cases.json": {
+    shares: { pool: number; requests: number }[];
+    cases: { name: string; pool: number; calls: QueueCall[] }[];
+  };
   "record-cases.json": { usual: Request; cases: (Partial<Request> & { name: string; stored: object | null })[] };
   "redaction-cases.json": {
     secrets: { name: string; text: string; variables?: Record<string, string>; expected: string }[];
@@ -190,6 +203,46 @@ for (const { name, most, calls } of read("sharing-cases.json").cases) {
         const { run, size } = running.pop() ?? assert.fail("no transaction is running");
         sharing.ended(run, sampleOf(step, size), now);
       }
+    }
+  });
+}
+
+await test("the share of a pool that requests get", () => {
+  for (const { pool, requests } of [...read("queue-cases.json").shares, { pool: undefined, requests: 14 }]) {
+    const [queue, client] = [new RequestQueue(() => pool, assert.fail), new AbortController()];
+    let begun = 0;
+    const group = { ready: () => 1, begin: () => begun++ };
+    for (let count = 0; count < 30; count++) queue.add(group, { signal: client.signal, refuse: () => undefined });
+    client.abort();
+    assert.equal(begun, requests, `a pool of ${pool}`);
+  }
+});
+
+for (const { name, pool, calls } of read("queue-cases.json").cases) {
+  await test(name, async (t) => {
+    let now = 0;
+    t.mock.method(performance, "now", () => now);
+    t.mock.timers.enable({ apis: ["setTimeout"] });
+    const queue = new RequestQueue(() => pool, Boolean);
+    const [begun, refused] = [[] as number[], [] as number[]];
+    const requests = new Map<number, { leave(): void; finish(): void }>();
+    const arrive = (request: number) => {
+      const [client, { promise, resolve }] = [new AbortController(), Promise.withResolvers<void>()];
+      requests.set(request, { leave: () => client.abort(), finish: resolve });
+      queue
+        .run(client.signal, () => (begun.push(request), promise))
+        .catch(() => client.signal.aborted || refused.push(request));
+    };
+    const limits: Record<string, LockLimit> = {};
+    const limitOf = (operation: string) => (limits[operation] ??= new LockLimit());
+    for (const step of calls) {
+      if (step.call === "wait") for (const end = now + step.ms; now < end; t.mock.timers.tick(1)) now++;
+      else if (step.call === "lock_timeout") limitOf(step.operation).noteTimeout();
+      else if (step.call === "lock_limit") assert.equal(limitOf(step.operation).milliseconds(), step.ms);
+      else if (step.call === "arrive") step.requests.forEach(arrive);
+      else for (const request of step.requests) requests.get(request)?.[step.call]();
+      await setImmediate();
+      assert.deepEqual([begun.splice(0), refused.splice(0)], [step.begun ?? [], step.refused ?? []], JSON.stringify(step));
     }
   });
 }

@@ -17,14 +17,14 @@ class OtherLevel extends Error {}
  */
 function atChosenLevel<Db>(watch: Watch, wrap: Wrap<Db>): Database<Db>["transaction"] {
   let latest: string | undefined;
-  return async (work, timeoutMs = TIMEOUT_MS) => {
+  return async (work, timeoutMs = TIMEOUT_MS, lockTimeoutMs) => {
     let level = latest;
     for (;;) {
       let asked: string | undefined;
       const noting: Wrap<Db> = (client, run) => wrap(client, run, (named) => (asked = named));
       const checked = (db: Db) => (asked === level ? work(db) : Promise.reject(new OtherLevel()));
       try {
-        return await Session.run(watch, noting, checked, timeoutMs, level);
+        return await Session.run(watch, noting, checked, { idleMs: timeoutMs, level, lockTimeoutMs });
       } catch (error) {
         if (!(error instanceof OtherLevel)) throw error;
       }

@@ -55,9 +55,9 @@ export function typeorm(source: DataSource): Database<EntityManager> {
   };
   attach();
 
-  const transaction: Database<EntityManager>["transaction"] = async (work, timeoutMs) => {
+  const transaction: Database<EntityManager>["transaction"] = async (work, ...limits) => {
     const pooled = await current();
-    return announcingEnd((run) => pooled.transaction(run, timeoutMs), work);
+    return announcingEnd((run) => pooled.transaction(run, ...limits), work);
   };
   hookFinders.set(transaction, () => (attached ? (findTransactionHook(source) ?? findHook(attached.pooled)) : null));
   return {

@@ -6,6 +6,7 @@
 import { processWide } from "../copies.ts";
 import { limit, within } from "../deadline.ts";
 import { Interruption, isUnavailable, Outage, type ServerError } from "../failure.ts";
+import { setLockTimeout } from "../lock-limit.ts";
 import { transactionName } from "./backends.ts";
 import { overlay, type Answer, type Client, type Pool } from "./driver.ts";
 import { endsTransaction } from "./endings.ts";
@@ -45,17 +46,25 @@ export function sessionOf<Db>(db: Db): Session<Db> | undefined {
   return sessions.get(db as object) as Session<Db> | undefined;
 }
 
+interface BeginOptions {
+  readonly idleMs: number;
+  readonly level: string | undefined;
+  readonly lockTimeoutMs: number | undefined;
+}
+
 /**
  * Begins at `level` or else at the connection's, and selects the transaction's name and level. A process that hangs or
  * is cut off would hold its locks for ever, so this also has the server limit the idle time.
  */
-async function begin(client: Client, idleMs: number, level?: string): Promise<{ name: string; level: string }> {
+async function begin(client: Client, options: BeginOptions): Promise<{ name: string; level: string }> {
+  const { idleMs, level, lockTimeoutMs } = options;
   const setting = "'idle_in_transaction_session_timeout'";
   const value = `'${Math.round(limit(idleMs))}'`;
   const text = `begin${level ? ` isolation level ${level}` : ""};
                 select ${transactionName("pg_backend_pid()", "now()")} as name,
                        current_setting('transaction_isolation') as level,
-                       case current_setting(${setting}) when '0' then set_config(${setting}, ${value}, true) end`;
+                       case current_setting(${setting}) when '0' then set_config(${setting}, ${value}, true) end
+                       ${lockTimeoutMs ? `, ${setLockTimeout(lockTimeoutMs)}` : ""}`;
   const [, selected] = (await client.query(text)) as unknown as Answer[];
   return { name: String(selected?.rows[0]?.name), level: String(selected?.rows[0]?.level) };
 }
@@ -65,6 +74,8 @@ export class Session<Db> {
   readonly client: Client;
   /** Its isolation level. */
   level = "";
+  /** The `lock_timeout` that was sent with the begin. */
+  lockTimeoutMs: number | undefined;
   /** Resolves after the commit or the rollback. */
   readonly ended: Promise<void>;
   /** It is set while handlers share the transaction. */
@@ -92,14 +103,14 @@ export class Session<Db> {
     watch: Watch,
     wrap: Wrap<Db>,
     work: (db: Db) => Promise<Result>,
-    idleMs: number,
-    level?: string,
+    options: BeginOptions,
   ): Promise<Result> {
     const { client, session, unlisten } = await watch.begin(async (client) => {
       const session = new Session(watch.pool, client, wrap);
       const unlisten = session.#listen();
-      const begun = await begin(client, idleMs, level);
+      const begun = await begin(client, options);
       session.level = begun.level;
+      session.lockTimeoutMs = options.lockTimeoutMs;
       return { client, session, unlisten, name: begun.name };
     });
     let hasEnded = true;

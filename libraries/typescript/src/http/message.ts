@@ -23,19 +23,39 @@ export function header({ message }: Request, name: string): string | undefined {
   return message.headers[name]?.toString();
 }
 
-/** Runs `work` with a controller that aborts if the sender of the request hangs up meanwhile. */
-export async function whileConnected<Result>(
-  { message: { socket } }: Request,
-  work: (controller: AbortController) => Promise<Result>,
-): Promise<Result> {
+const hangUps = new WeakMap<object, AbortSignal>();
+
+/**
+ * Aborts when the sender of the request has hung up. All requests of a connection get the same signal, so remove your
+ * listener from it. The request's own `close` event would not do, because it comes as soon as the body is read.
+ */
+export function hangUpSignal({ message: { socket } }: Request): AbortSignal {
+  const known = hangUps.get(socket);
+  if (known) return known;
   const controller = new AbortController();
   const abort = () => controller.abort(new DOMException("nobody waits for the answer any more", "AbortError"));
-  if (socket.destroyed) abort();
+  // The server ends its side as soon as the client has, and a busy process emits `close` much later.
+  const check = () => (socket.destroyed || socket.writableEnded) && abort();
+  check();
+  socket.once?.("end", check);
   socket.once?.("close", abort);
+  hangUps.set(socket, controller.signal);
+  return controller.signal;
+}
+
+/** Runs `work` with a controller that aborts if the sender of the request hangs up meanwhile. */
+export async function whileConnected<Result>(
+  request: Request,
+  work: (controller: AbortController) => Promise<Result>,
+): Promise<Result> {
+  const [signal, controller] = [hangUpSignal(request), new AbortController()];
+  const abort = () => controller.abort(signal.reason);
+  if (signal.aborted) abort();
+  signal.addEventListener("abort", abort);
   try {
     return await work(controller);
   } finally {
-    socket.off?.("close", abort);
+    signal.removeEventListener("abort", abort);
   }
 }
 

@@ -1,22 +1,26 @@
 // Answers the public requests of operations.
 
-import { submit } from "../batch/requests.ts";
 import { BUILD } from "../build.ts";
 import type { Context } from "../effects.ts";
 import { deriveReplyKey } from "../encryption.ts";
 import { BadKey, Reject, RetryAfter } from "../errors.ts";
 import { Busy, LostCommit, Outage, serverError } from "../failure.ts";
 import { explain, fieldErrors } from "../json.ts";
+import { isLockTimeout } from "../lock-limit.ts";
 import { awaitOutcome, lostRace, waitSeconds } from "../operation.ts";
 import type { Accepted, Executed, Operation, RequestHead, Submission } from "../operation.ts";
+import { REFUSED } from "../queue.ts";
 import type { Registry } from "../registry.ts";
 import { Problem } from "../reply.ts";
 import { redact } from "../secrets.ts";
 import { traced } from "../trace.ts";
-import { header, json, parseJson, readBody, type Request, type Response } from "./message.ts";
+import { hangUpSignal, header, json, parseJson, readBody, whileConnected } from "./message.ts";
+import type { Request, Response } from "./message.ts";
 import { BODY_BYTES_MAX } from "./record.ts";
 
 const WAITS_MAX = 4096;
+
+const REFUSAL = json(503, new Problem(503, REFUSED.message), { "retry-after": "1" });
 
 function parseInput<Db>(operation: Operation<Db>, submission: Submission) {
   const path = operation.options.path?.safeParse(submission.path);
@@ -27,12 +31,12 @@ function parseInput<Db>(operation: Operation<Db>, submission: Submission) {
 }
 
 /** Throws a problem if the body or the path is invalid. A request with an `Idempotency-Key` needs its `query`. */
-export async function accept<Db>(
+export function accept<Db>(
   registry: Registry<Db>,
   operation: Operation<Db>,
   submission: Submission,
   query = "",
-): Promise<Accepted<Db>> {
+): Accepted<Db> {
   const { name, route, options } = operation;
   const unused = [parseInput(operation, submission)];
   const { json, removed } = redact(operation.secrets(), { "mesh.path": submission.path, "mesh.body": submission.body });
@@ -42,12 +46,13 @@ export async function accept<Db>(
   const redacted = unscopedClaim === undefined ? undefined : (JSON.parse(json) as Record<string, unknown>);
   const input = redacted && { path: redacted["mesh.path"], body: redacted["mesh.body"] };
   const claim = JSON.stringify({ ...fields, ...input });
+  let replyKey: Promise<Buffer> | undefined;
   return {
     database: registry.database(),
     hint: registry.hint,
     operation,
     context: submission.context,
-    replyKey: key === undefined ? undefined : await deriveReplyKey(name, key, query, removed),
+    replyKey: key === undefined ? undefined : () => (replyKey ??= deriveReplyKey(name, key, query, removed)),
     claim,
     unscopedClaim,
     // Zod passes some values on without a copy, so the first run may have changed `submission`.
@@ -92,6 +97,7 @@ function whyUnavailable(error: unknown): string | undefined {
   if (error instanceof Busy) return error.message;
   if (error instanceof Outage) return "the database does not answer";
   if (error instanceof RetryAfter) return "the service cannot take the request now";
+  if (isLockTimeout(error)) return "the request waited too long for a lock";
   if (lostRace(error)) return "too many requests change the same resource at once";
   return serverError(error)?.code === "57014" ? "the database took too long" : undefined;
 }
@@ -104,6 +110,7 @@ export function renderFailure<Db>(
   given: unknown,
 ): Response {
   const respond = (problem: Problem, headers?: Record<string, string>) => json(problem.status, problem, headers);
+  if (error === REFUSED) return REFUSAL;
   if (error instanceof Problem) return respond(error);
   if (error instanceof BadKey) return respond(Problem.invalid([{ field: error.field, detail: error.detail }]));
   if (lostRace(error) === "unique key") return respond(Problem.conflict("something with this identity exists already"));
@@ -138,9 +145,9 @@ async function outcomeOf<Db>(
   key: string,
   context: Context,
   seconds: number,
+  waiting: AbortController,
 ) {
   if (registry.isStopping || registry.waits.size >= WAITS_MAX) return undefined;
-  const waiting = new AbortController();
   const timer = setTimeout(() => waiting.abort(), seconds * 1000);
   registry.waits.add(waiting);
   try {
@@ -163,9 +170,13 @@ export async function serveOperation<Db>(
   request: Request,
 ): Promise<Response> {
   const { headers, url = "" } = request.message;
+  const signal = hangUpSignal(request);
   let given: unknown;
   try {
-    const bytes = await readBody(request, BODY_BYTES_MAX);
+    // Node.js destroys the unread body of a client that has left, which is no failure of the service.
+    const bytes = await readBody(request, BODY_BYTES_MAX).catch((error: unknown) => {
+      throw signal.aborted ? REFUSED : error;
+    });
     const body = bytes.length > 0 ? parseBody(request, bytes) : absentBody(operation);
     const path = parameters();
     given = [path, body];
@@ -176,12 +187,14 @@ export async function serveOperation<Db>(
     const query = /\?(.*)/s.exec(url)?.[1];
     const executed = await traced("request", operation.name, headers as object, async (traceparent) => {
       const submission = { path, body, context, idempotency_key, user_id, traceparent };
-      return submit(await accept(registry, operation, submission, query), bytes.length);
+      return operation.submit(accept(registry, operation, submission, query), signal, bytes.length);
     });
     const preferred = waitSeconds(header(request, "prefer") ?? "");
     const key = executed.reply.awaiting;
     const seconds = preferred ?? operation.waitSeconds;
-    const reply = key && seconds ? await outcomeOf(registry, operation, key, context, seconds) : undefined;
+    if (!key || !seconds) return render(executed);
+    const wait = (waiting: AbortController) => outcomeOf(registry, operation, key, context, seconds, waiting);
+    const reply = await whileConnected(request, wait);
     if (!reply) return render(executed);
     return render({ ...executed, reply }, preferred ? { "preference-applied": `wait=${preferred}` } : {});
   } catch (error) {

@@ -107,7 +107,7 @@ async function dispatch<Db>(registry: Registry<Db>, kind: string, name: string, 
     const { path, body: recorded, context, rerun } = body as Submission;
     const submission = { path: path ?? {}, body: recorded ?? undefined, context: context ?? {}, rerun };
     try {
-      return render(await execute(await accept(registry, operation, submission)));
+      return render(await execute(accept(registry, operation, submission)));
     } catch (error) {
       return renderFailure(registry, operation, error, [path, recorded]);
     }

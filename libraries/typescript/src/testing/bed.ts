@@ -8,6 +8,7 @@ import { checkSynchronous, type Context, type Effect } from "../effects.ts";
 import type { AnyEvent, Input } from "../event.ts";
 import { route } from "../http/node.ts";
 import { runCron } from "../http/sidecar.ts";
+import { execute } from "../operation.ts";
 import type { Registry } from "../registry.ts";
 import type { Saga } from "../saga.ts";
 import { deliverStep, type Step } from "../step.ts";
@@ -140,7 +141,8 @@ export class TestBed<Db> {
     const operations = new Map(this.#registry.operations);
     for (const [name, operation] of operations) {
       const options = context ? { ...operation.options, context: () => ({ ...context }) } : operation.options;
-      operations.set(name, { ...operation, options, runBatched: undefined });
+      // A test is no client, so it passes the queue and has no limit on locks.
+      operations.set(name, { ...operation, options, submit: (request) => execute(request) });
     }
     const registry = Object.assign(Object.create(this.#registry) as Registry<Db>, {
       operations,
