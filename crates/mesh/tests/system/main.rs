@@ -18,6 +18,7 @@ mod fixtures;
 mod idle;
 mod kv;
 mod ops;
+mod overload;
 mod pooler;
 #[expect(dead_code, reason = "the quick tests use the rest")]
 #[path = "../runtime/probe.rs"]
