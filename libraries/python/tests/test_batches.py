@@ -19,7 +19,7 @@ from sqlalchemy.ext.asyncio import create_async_engine
 from sqlalchemy.orm import DeclarativeBase, Mapped, mapped_column
 
 from adapters import ADAPTERS, execute, savepoint, styled
-from sagamesh import Call, Database, DeclarationError, Effects, Problem, Reject, Saga, Service, Tx, step
+from sagamesh import Call, Database, DeclarationError, Effects, Problem, Reject, Saga, Service, Tx, _queue, step
 from sagamesh._batcher import Batcher
 from sagamesh._database import invoke, run
 from sagamesh._failures import Fault, blame
@@ -538,10 +538,10 @@ def test_the_first_request_of_a_burst_waits_for_the_others_only_soon_after_a_lar
         sizes.append(len(members))
         return [0.0001] * len(members)
 
-    batcher = Batcher(128, share)
+    batcher = Batcher(_queue.RequestQueue(lambda: 4), 128, share)
 
     async def request() -> None:
-        with batcher.joined(None) as waiting:
+        with batcher.joined(None, _queue.Client()) as waiting:
             await waiting.turn
             await asyncio.sleep(0)
             waiting.handler_seconds = [0.0001]

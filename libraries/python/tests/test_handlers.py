@@ -346,7 +346,7 @@ def test_an_operation_runs_again_after_a_lost_race_as_in_rust(shop: Shop) -> Non
             raise
 
     shop.act = act
-    expected = {"23505": (409, 3), "40001": (503, 3), "40P01": (503, 3), "55P03": (503, 3), "57014": (503, 1)}
+    expected = {"23505": (409, 3), "40001": (503, 3), "40P01": (503, 3), "55P03": (503, 1), "57014": (503, 1)}
     expected |= {"23505-twice": (202, 3), "23505-caught": (400, 1), "23503": (500, 1)}
     assert {name: (shop.post(f"/items/{name}").status, runs.count(name)) for name in expected} == expected
 

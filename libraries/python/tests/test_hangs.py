@@ -16,7 +16,6 @@ from fastapi import FastAPI
 
 from sagamesh import Call, Request, Service, _sidecar
 from sagamesh._operations import Host
-from sagamesh._threads import Threads
 from sagamesh.asgi import application
 from sagamesh.django import urls
 from sagamesh.fastapi import mount
@@ -145,13 +144,3 @@ def test_other_work_goes_on_until_too_many_threads_hang(monkeypatch: pytest.Monk
         assert (await asked, await health()) == (503, 204)
 
     asyncio.run(scenario())
-
-
-def test_an_abandoned_job_leaves_its_place_to_the_next(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("sagamesh._threads._STANDSTILL_SECONDS", -1)
-    threads = Threads(1)
-    hung = threads.submit(provider.wait)
-    waiting = threads.submit(lambda: "done")
-    assert threads.is_exhausted()
-    hung.set_exception(TimeoutError())
-    assert (waiting.result(120), threads.is_exhausted()) == ("done", False)

@@ -4,6 +4,7 @@ import asyncio
 import json
 import random
 import re
+from collections import defaultdict
 from collections.abc import Iterator
 from contextlib import closing
 from datetime import timedelta
@@ -18,8 +19,10 @@ from sagamesh._durations import duration_of
 from sagamesh._encryption import ReplyCipher
 from sagamesh._failures import is_busy
 from sagamesh._flows import describe_flow
+from sagamesh._lock_waits import LockWaits
 from sagamesh._plain import why_not_plain
 from sagamesh._probe import Probe
+from sagamesh._queue import Client, Overloaded, RequestQueue, share_of
 from sagamesh._record import Received, encode_record
 from sagamesh._redaction import for_log, without_secrets
 from sagamesh._samples import choices, variants
@@ -39,6 +42,54 @@ def read(file: str) -> Any:
 
 def each_case(file: str, group: str) -> pytest.MarkDecorator:
     return pytest.mark.parametrize("case", read(file)[group], ids=lambda case: case.get("name"))
+
+
+def test_the_share_of_requests_in_a_pool() -> None:
+    for case in read("queue-cases.json")["shares"]:
+        assert share_of(case["pool"]) == case["requests"], case
+
+
+@each_case("queue-cases.json", "cases")
+def test_the_queue_of_requests(case: Case, monkeypatch: pytest.MonkeyPatch) -> None:
+    queue = RequestQueue(lambda: share_of(case["pool"]))
+    lock_waits = defaultdict[str, LockWaits](LockWaits)
+    events = defaultdict[tuple[str, int], asyncio.Event](asyncio.Event)
+    seen: dict[str, list[int]] = {"begun": [], "refused": []}
+    now = 0.0
+
+    async def request(number: int) -> None:
+        try:
+            async with queue.slot(Client(events["leave", number].wait)):
+                seen["begun"].append(number)
+                await events["finish", number].wait()
+        except Overloaded:
+            if not events["leave", number].is_set():
+                seen["refused"].append(number)
+
+    async def run() -> None:
+        nonlocal now
+        monkeypatch.setattr(asyncio.get_running_loop(), "time", lambda: now)
+        tasks = []
+        for call in case["calls"]:
+            match call["call"]:
+                case "arrive":
+                    tasks += [asyncio.create_task(request(number)) for number in call["requests"]]
+                case "leave" | "finish":
+                    for number in call["requests"]:
+                        events[call["call"], number].set()
+                case "wait":
+                    now += call["ms"] / 1000
+                case "lock_timeout":
+                    lock_waits[call["operation"]].timed_out(now)
+                case _:
+                    assert lock_waits[call["operation"]].limit_ms(now) == call["ms"], call
+            for _ in range(10):
+                await asyncio.sleep(0)
+            for outcome, numbers in seen.items():
+                assert numbers == call.get(outcome, []), call
+                numbers.clear()
+
+    asyncio.run(run())
 
 
 def test_plain_statements() -> None:

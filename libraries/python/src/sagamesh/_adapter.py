@@ -38,10 +38,6 @@ class Adapter(Database[Db]):
     def _watched_transaction(self, watch: Watch) -> AbstractAsyncContextManager[Db]:
         """A transaction on one connection. If that is lost, it replaces the pool's idle connections too."""
 
-    @abstractmethod
-    def _pool_use(self) -> tuple[int, int] | None:
-        """The connections in use and the most that the pool opens, or `None` without a limit."""
-
     def _refuse_hooks(self) -> None:
         refuse_hooks("the adapter's `transaction`", [self.transaction])
 

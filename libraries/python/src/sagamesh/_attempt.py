@@ -4,16 +4,14 @@ import asyncio
 import inspect
 import math
 import time
-from collections.abc import Awaitable, Callable, Coroutine
+from collections.abc import Callable, Coroutine
 from typing import Any, TypeVar
 
 from ._database import InThread, run
 from ._patience import limit
+from ._queue import HangUp
 
 T = TypeVar("T")
-
-HangUp = Callable[[], Awaitable[bool]]
-"""Waits until the sender of a request has hung up. It returns `False` if the web framework cannot tell."""
 
 
 class Attempt:

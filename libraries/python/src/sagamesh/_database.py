@@ -11,14 +11,17 @@ import types
 from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Coroutine, Generator
 from contextlib import AbstractAsyncContextManager, AbstractContextManager, nullcontext
+from functools import cached_property
 from typing import Any, ClassVar, Generic, TypeVar
 
+from ._address import pool_size
 from ._failures import sqlstate, transaction_ended
 from ._hooks import MustRunAlone
 from ._lease import Lease
+from ._queue import RequestQueue, share_of
 from ._savepoints import Savepoints
 from ._screen import Screen
-from ._threads import workers
+from ._threads import threads
 from ._watch import current_watch
 
 Db = TypeVar("Db")
@@ -49,6 +52,15 @@ class Database(ABC, Generic[Db]):
     @abstractmethod
     async def close(self) -> None:
         """Closes the adapter's connections, at the end of `main` or of a test."""
+
+    def _pool_use(self) -> tuple[int, int] | None:
+        """The connections in use and the most that the pool opens, or `None` without a known limit."""
+        return None
+
+    @cached_property
+    def _queue(self) -> RequestQueue:
+        """Without a known limit, requests get as many connections as in a pool that the library makes."""
+        return RequestQueue(lambda: share_of(use[1] if (use := self._pool_use()) else pool_size()))
 
     def _lend(self, db: Db, lease: Lease) -> AbstractAsyncContextManager[Db]:
         """A handler's `tx.db`, which works until `lease` ends. The block's end waits for a call that is under way."""
@@ -146,6 +158,6 @@ def in_context(variables: contextvars.Context, coroutine: Coroutine[Any, Any, T]
             value = error
 
 
-async def run(work: Coroutine[Any, Any, T], *, is_async: bool, in_thread: InThread = workers.run) -> T:
+async def run(work: Coroutine[Any, Any, T], *, is_async: bool, in_thread: InThread = threads.run) -> T:
     result: T = await (work if is_async else in_thread(lambda: drive(work)))
     return result

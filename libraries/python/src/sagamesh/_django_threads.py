@@ -7,7 +7,7 @@ from typing import Any
 from asgiref.sync import sync_to_async
 from django.db import connections
 
-from ._threads import spares
+from ._threads import threads
 
 
 async def in_spare_thread(function: Callable[[], Any]) -> Any:
@@ -34,7 +34,7 @@ async def in_spare_thread(function: Callable[[], Any]) -> Any:
                 db.dec_thread_sharing()
 
     # Only `sync_to_async` carries the values of asgiref's `Local` into another thread.
-    executor: Any = spares
+    executor: Any = threads
     try:
         return await sync_to_async(work, thread_sensitive=False, executor=executor)()
     finally:

@@ -17,6 +17,7 @@ from ._effects import Effects, Emitter, GaveUp, Tx
 from ._errors import DeclarationError
 from ._events import Event, info
 from ._http import Request
+from ._lock_waits import LockWaits
 from ._personal import is_personal, personal_fields
 from ._secrets import BODY, Secrets, secret_fields
 
@@ -169,6 +170,7 @@ class Operation(Batchable):
     declared: Secrets
     """The options `personal` and `secret`."""
     outcome_reads: Semaphore = field(default_factory=lambda: Semaphore(_OUTCOME_READS_MAX))
+    lock_waits: LockWaits = field(default_factory=LockWaits)
 
     @property
     def route(self) -> str:

@@ -5,7 +5,7 @@ import logging
 from contextlib import suppress
 from typing import Any
 
-from . import _greenlets, _threads
+from . import _greenlets
 from ._adapter import Adapter
 from ._database import Database, Rollback, run
 from ._effects import Emitter
@@ -16,6 +16,7 @@ from ._probe import Probe
 from ._registry import Registry
 from ._saga import SagaStep
 from ._sandbox import CURRENT_DATABASE, REMEDY, OutsideSandbox, refusal_of, sandbox_database
+from ._threads import threads
 from ._tx import transaction
 
 _NO_THREADS = "the program has no free thread: restart it, and give a timeout to what its blocking handlers wait for"
@@ -79,7 +80,7 @@ async def stay_silent(service: Registry[Any]) -> Response:
     log.error(_NO_THREADS)
     while True:
         await asyncio.sleep(0.5)
-        if service._is_draining or not _threads.are_exhausted():
+        if service._is_draining or not threads.are_exhausted():
             return Response.text(503, _NO_THREADS).with_header("retry-after", 1)
 
 

@@ -7,7 +7,8 @@ import logging
 import random
 import re
 import time
-from collections.abc import Mapping
+from collections.abc import Coroutine, Mapping
+from contextlib import AbstractAsyncContextManager, nullcontext, suppress
 from contextvars import Context, copy_context
 from dataclasses import dataclass, field, replace
 from decimal import Decimal
@@ -18,11 +19,10 @@ from uuid import UUID, uuid4
 from pydantic import TypeAdapter, ValidationError
 from pydantic_core import from_json
 
-from ._attempt import HangUp
 from ._batch import Member, Scope
 from ._batcher import Batcher
 from ._build import BUILD
-from ._database import InThread, Rollback, call, in_context, invoke, run
+from ._database import InThread, Rollback, call, invoke, run
 from ._effects import Tx
 from ._encryption import ReplyCipher
 from ._errors import Reject, RetryAfter, faults, summary
@@ -32,14 +32,16 @@ from ._found_rows import find_rows, record_rows
 from ._handlers import Handler, Operation
 from ._http import BODY_BYTES_MAX, Problem, Request, Response, encode_reply
 from ._patience import limit
+from ._queue import Client, Overloaded, RequestQueue
 from ._registry import Registry
 from ._reports import log_failure
 from ._requests import REQUESTS_MAX, SHARED_BODY_BYTES_MAX, Joined, share
 from ._sandbox import OutsideSandbox
 from ._secrets import BODY, exact_json
-from ._threads import spares, workers
+from ._threads import threads
 from ._tracing import continued, traceparent
 from ._tx import handling, transaction
+from ._watch import lock_limit
 
 _WAIT_SECONDS_MAX = 60
 _HELD_KEY_SECONDS_MAX = 30
@@ -49,7 +51,9 @@ _RUNS_MAX = 3
 _PAUSE_SECONDS = 0.02
 _UNIQUE_VIOLATION = "23505"
 _LOCK_TIMEOUT = "55P03"
-_LOST_RACES = (*CONFLICTS, _LOCK_TIMEOUT)
+
+# The functions `context` and `user` of a batched request run before it waits for a connection, and may take a thread.
+_preparations = RequestQueue(lambda: 64)
 
 log = logging.getLogger("sagamesh")
 
@@ -69,10 +73,8 @@ class OutcomeUnknown(Problem):
 class Host:
     """The conventions of the web framework."""
 
-    in_thread: InThread = workers.run
-    in_delivery_thread: InThread = spares.run
-    """Runs a lone delivery. A wait for a thread behind requests would count as its handler's time."""
-    in_spare_thread: InThread = spares.run
+    in_thread: InThread = threads.run
+    in_spare_thread: InThread = threads.run
     """Runs work that may be abandoned, so that its request is answered without it."""
     answered_errors: tuple[type[BaseException], ...] = ()
     """The errors that it has a response for, such as `HTTPException`. They pass after the rollback."""
@@ -80,8 +82,7 @@ class Host:
     """Whether a request may run in a transaction, and in a thread, that it shares with others."""
     member_scope: Scope | None = None
     """Makes what the framework gives each request, such as Flask's `g`, for each delivery of a batch."""
-    hang_up: HangUp | None = None
-    """Django needs none, because under ASGI it cancels the view of a client that has left."""
+    client: Client = field(default_factory=Client)
 
 
 @dataclass(frozen=True)
@@ -107,6 +108,8 @@ class Invocation:
     host: Host
     context: Mapping[str, str] | None = None
     rerun: str | None = None
+    is_queued: bool = True
+    """A replay or a test is no client. It runs alone, and neither the queue nor a lock's limit refuses it."""
     committed: Tx[Any, Any] | None = None
     _is_committing: bool = False
     _may_be_done: bool = False
@@ -127,7 +130,7 @@ class Invocation:
 
     async def execute(self) -> Response:
         with continued(self.request.headers):
-            result = await (self._gather() if self._can_share() else self._settle())
+            result = await (self._gather() if self._can_share() else self._submit())
             reply = result["reply"]
             # A database that has just restarted turns the claim down, which says nothing about the lost commit.
             if self._may_be_done and reply["status"] == 503 and not result.get("replayed"):
@@ -141,6 +144,9 @@ class Invocation:
 
     async def _run(self, work: Any) -> Any:
         return await run(work, is_async=self.service.database.is_async, in_thread=self.host.in_thread)
+
+    def _slot(self) -> AbstractAsyncContextManager[None]:
+        return self.service.database._queue.slot(self.host.client) if self.is_queued else nullcontext()
 
     def _arguments(self) -> tuple[dict[str, Any], str]:
         """The handler's arguments, and the body's text."""
@@ -164,34 +170,42 @@ class Invocation:
     def _can_share(self) -> bool:
         is_small = len(self.request.body) <= SHARED_BODY_BYTES_MAX
         may_share = (self.operation.batch or 1) > 1 and not self.operation.alone.why
-        return may_share and self.host.can_share and self.rerun is None and is_small
+        return may_share and self.host.can_share and self.is_queued and is_small
 
     async def _gather(self) -> Any:
         """Settles the request in a batch if others wait too, and otherwise alone."""
         arguments, body = self._arguments()
-        has_hook = self.operation.context or self.operation.user
-        given, variables = await (self._run(self._prepare(body)) if has_hook else self._prepare(body))
+        if self.operation.context or self.operation.user:
+            async with _preparations.slot(self.host.client):
+                given, variables = await self._run(self._prepare(body))
+        else:
+            given, variables = await self._prepare(body)
         joined = Joined(variables.run(self._claim, given), Member(partial(self._work, arguments, given), variables))
-        with _batcher(self.service, self.operation).joined(joined) as waiting:
+        with _batcher(self.service, self.operation).joined(joined, self.host.client) as waiting:
             await waiting.turn
-            if joined.reply is not None:
-                return {"reply": self._reply}
-            if joined.error:
-                raise joined.error
-            if joined.may_be_done and "idempotency-key" not in self.request.headers:
-                raise OutcomeUnknown()
-            self._may_be_done = joined.may_be_done
-            unused = (arguments, body) if waiting.lone_run else None
-            work = self._settle_when_key_is_free() if joined.was_abandoned else self._settle(unused)
-            result = await in_context(variables, work)
-            waiting.handler_seconds = [self._handler_seconds] if self.committed else None
-            return result
+            if waiting.lone_run:
+                result = await _to_its_end(self._settle((arguments, body)), variables)
+                waiting.handler_seconds = [self._handler_seconds] if self.committed else None
+                return result
+        if joined.reply is not None:
+            return {"reply": self._reply}
+        if joined.error:
+            raise joined.error
+        if joined.may_be_done and "idempotency-key" not in self.request.headers:
+            raise OutcomeUnknown()
+        self._may_be_done = joined.may_be_done
+        return await (self._submit_when_key_is_free(variables) if joined.was_abandoned else self._submit(variables))
 
-    async def _settle_when_key_is_free(self) -> Any:
+    async def _submit(self, variables: Context | None = None) -> Any:
+        """Waits in the queue, and then runs the request alone."""
+        async with self._slot():
+            return await _to_its_end(self._settle(), variables)
+
+    async def _submit_when_key_is_free(self, variables: Context) -> Any:
         """The claim answers 409 while the request's abandoned batch holds its key, which the client must not see."""
         deadline = time.monotonic() + limit(_HELD_KEY_SECONDS_MAX)
         while True:
-            result = await self._settle()
+            result = await self._submit(variables)
             is_held = result["reply"]["status"] == 409 and not (self.committed or result.get("replayed"))
             if not is_held or time.monotonic() > deadline:
                 return result
@@ -216,7 +230,7 @@ class Invocation:
         # A handler that has caught the error has chosen its answer. A framework may also answer the error itself.
         is_of_database = hasattr(error, "sqlstate") or hasattr(error, "orig")
         is_chosen = isinstance(error, (Problem, Reject, RetryAfter, *self.host.answered_errors)) and not is_of_database
-        return not is_chosen and sqlstate(error) in (_UNIQUE_VIOLATION, *_LOST_RACES)
+        return not is_chosen and sqlstate(error) in (_UNIQUE_VIOLATION, *CONFLICTS)
 
     async def _prepare(self, body: str) -> tuple[Input, Context]:
         """Also returns the context variables, which the operation's functions `context` and `user` may have set."""
@@ -264,7 +278,7 @@ class Invocation:
         request = self._claim(given)
         try:
             async with transaction(database) as db:
-                claim = await call(database, db, "claim_request", request)
+                claim = await self._claim_with_lock_limit(db, request)
                 if claim.get("unscoped") and given.has_secrets:
                     # An older build has stored the key, with a fingerprint of the secrets too.
                     request = self._claim(Input(self.path, body, user_id=given.user_id), is_recorded=False)
@@ -283,11 +297,21 @@ class Invocation:
             return rollback.result
         except Exception as error:
             self._may_be_done |= self._is_committing and fault_of(error) is Fault.OUTAGE
+            if sqlstate(error) == _LOCK_TIMEOUT:
+                self.operation.lock_waits.timed_out(time.monotonic())
             raise
         self.committed = tx
         if tx._effects:
             self.service._hint.send()
         return {"reply": self._reply}
+
+    async def _claim_with_lock_limit(self, db: Any, request: str) -> Any:
+        """A named publisher in the handler claims too, and must not reset a limit that the handler has raised."""
+        token = lock_limit.set(self.operation.lock_waits.limit_ms(time.monotonic()) if self.is_queued else None)
+        try:
+            return await call(self.service.database, db, "claim_request", request)
+        finally:
+            lock_limit.reset(token)
 
     async def _work(self, arguments: dict[str, Any], given: Input, db: Any, seed: UUID, _: None) -> dict[str, Any]:
         tx, reply = await self._handle(arguments, given, db, seed, is_alone=False)
@@ -315,8 +339,11 @@ class Invocation:
         while self.operation.outcome and not self.service._is_draining:
             if reads.acquire(blocking=False):
                 try:
-                    if outcome := await self._run(self._outcome(self.operation.outcome, key)):
-                        return Response.of_reply(outcome)
+                    # The request has committed, so a refusal only skips this read.
+                    with suppress(Overloaded):
+                        async with self._slot():
+                            if outcome := await self._run(self._outcome(self.operation.outcome, key)):
+                                return Response.of_reply(outcome)
                 except Exception as error:
                     if isinstance(error, Problem) and error.status < 500:
                         return Response.of_problem(error)
@@ -343,6 +370,8 @@ class Invocation:
     def _problem(self, error: Exception) -> Problem:
         if isinstance(error, Problem):
             return error
+        if isinstance(error, Overloaded):
+            return OutcomeUnknown() if self._may_be_done else Problem(503, "the service has more work than it can do")
         if isinstance(error, BadKey):
             return Problem(422, str(error))
         if self._may_be_done:
@@ -359,7 +388,9 @@ class Invocation:
         code = sqlstate(error)
         if code == "57014":
             return Problem(503, "the database took too long")
-        if code in _LOST_RACES:
+        if code == _LOCK_TIMEOUT:
+            return Problem(503, "the request waited too long for a lock")
+        if code in CONFLICTS:
             return Problem(503, "too many requests change the same resource at once")
         if code == _UNIQUE_VIOLATION:
             return Problem.conflict("something with this identity exists already")
@@ -378,11 +409,21 @@ class Invocation:
         log_failure(name, error, [dict(self.path), body], self.request.headers)
 
 
+async def _to_its_end(work: Coroutine[Any, Any, Any], variables: Context | None) -> Any:
+    """A request that has begun finishes and keeps its slot, although Django cancels it when its client leaves."""
+    task = asyncio.create_task(work, context=variables)
+    try:
+        return await asyncio.shield(task)
+    except asyncio.CancelledError:
+        await asyncio.wait([task])
+        raise
+
+
 def _batcher(service: Registry[Any], operation: Operation) -> Batcher[Joined]:
     batchers = service._batchers.setdefault(asyncio.get_running_loop(), {})
     if operation.name not in batchers:
         most = min(operation.batch or 1, REQUESTS_MAX)
-        batchers[operation.name] = Batcher(most, partial(share, service, operation))
+        batchers[operation.name] = Batcher(service.database._queue, most, partial(share, service, operation))
     return batchers[operation.name]
 
 

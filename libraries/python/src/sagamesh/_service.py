@@ -1,5 +1,6 @@
 """A service, and the decorators that declare its handlers."""
 
+import asyncio
 import inspect
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from datetime import datetime, timedelta
@@ -48,10 +49,14 @@ Rest = ParamSpec("Rest")
 class Service(Registry[Db]):
     """A service: its subscribers, outside calls, operations, sagas, cron schedules and flows.
 
-    A service has one adapter, so its handlers with a `tx` are all `def` or all `async def`. Blocking handlers run in up
-    to 64 threads, or under Django in the request's thread. Outside calls, cron runs and batches of deliveries get
-    threads beside those. Handlers run at the isolation level of their connection, which the database, the role, your
-    pool or engine, or Django's `OPTIONS` may set. A serialization failure or a deadlock uses no attempt.
+    A service has one adapter, so its handlers with a `tx` are all `def` or all `async def`. Each blocking handler gets
+    a thread, which under Django is the request's thread. Handlers run at the isolation level of their connection, which
+    the database, the role, your pool or engine, or Django's `OPTIONS` may set. A serialization failure or a deadlock
+    uses no attempt.
+
+    Requests to operations hold at most seven eighths of the pool, so that deliveries keep a connection. The others wait
+    in a queue for up to two seconds, and then get 503. A request whose client has left does not begin. If the pool has
+    no limit, or the adapter is your own, the queue assumes the size of the default pool.
 
     Inside a handler, the adapter's pool or engine refuses to connect. Pass `tx.db` to your other code, or give the
     handler `join_pool=True`, or use `outside_transaction()` for a second connection, whose commits are its own.
@@ -64,7 +69,7 @@ class Service(Registry[Db]):
     - If connections fall silent, the library cuts the pool's old connections after about nine seconds, also those that
       your other code holds. It ends their sessions, unless they belong to a pooler.
     - A begin on an idle connection that was closed, or that is silent for two seconds, is repeated on a new one.
-    - A statement that waits for a lock, or in a pooler's queue, may wait until the handler's `timeout`.
+    - A delivery's statement that waits for a lock, or in a pooler's queue, may wait until the handler's `timeout`.
     - The wait for a connection is no part of that `timeout`. After five seconds of it the delivery is postponed, and
       uses no attempt.
 
@@ -225,9 +230,13 @@ class Service(Registry[Db]):
         roll back and get their usual response. The body is JSON of at most 256 KiB, and a reply cannot hold `nan` or
         `inf`.
 
-        After a unique violation, a deadlock, a serialization failure or a lock timeout, the function runs again, up to
-        three times in all. The client then gets 409 for a unique violation, and otherwise 503. The function may be idle
-        in its transaction for 30 seconds, unless the database sets `idle_in_transaction_session_timeout`.
+        After a unique violation, a deadlock or a serialization failure, the function runs again, up to three times in
+        all. The client then gets 409 for a unique violation, and otherwise 503. The function may be idle in its
+        transaction for 30 seconds, unless the database sets `idle_in_transaction_session_timeout`.
+
+        A statement waits two seconds for a lock, and then the client gets 503. After that, the operation's requests
+        wait only 100 ms, until none has timed out for two seconds. To wait longer, run `set local lock_timeout` in the
+        function. An adapter of your own sets no such limit.
 
         An operation gets no query parameters and no injected dependencies, because a replay would lack them. Write a
         route that only reads in your web framework.
@@ -409,7 +418,9 @@ class Service(Registry[Db]):
 
     async def aread_saga(self, saga: type[S], key: str | int | UUID, db: Db | None = None) -> S | None:
         """`read_saga` for async code."""
-        return await run(self._read_saga(saga, str(key), db), is_async=self.database.is_async)
+        # Nothing limits the callers, so they take the loop's own threads, whose number is limited.
+        work = self._read_saga(saga, str(key), db)
+        return await run(work, is_async=self.database.is_async, in_thread=asyncio.to_thread)
 
     def main(self, app: Any = None) -> None:
         """Describes the service for `meshctl sync`, runs `schema` for the argument `migrate`, or serves on MESH_LISTEN.

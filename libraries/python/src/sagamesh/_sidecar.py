@@ -7,7 +7,7 @@ from typing import Any
 
 from pydantic import ValidationError
 
-from . import _acts, _answers, _deliveries, _threads
+from . import _acts, _answers, _deliveries
 from ._attempt import Attempt
 from ._batch import log_failed_batch
 from ._database import run
@@ -27,6 +27,7 @@ from ._reports import log_failure, message_of, noted_state
 from ._saga import SagaStep
 from ._signature import refusal
 from ._stack import stack_header
+from ._threads import threads
 
 # A full batch of the largest events fits.
 BATCH_BYTES_MAX = 32 * 1024 * 1024
@@ -38,7 +39,7 @@ async def answer(service: Registry[Any], kind: str, name: str, request: Request,
     """Answers `POST /mesh/<kind>/<name>`."""
     if why := refusal(request):
         return Response.text(401, why)
-    if _threads.are_exhausted():
+    if threads.are_exhausted():
         return await stay_silent(service)
     if (kind, name) == ("health", "program"):
         service._hint.learn(request.body)
@@ -53,7 +54,8 @@ async def answer(service: Registry[Any], kind: str, name: str, request: Request,
     if kind == "operations" and isinstance(handler, Operation):
         rerun = Request({"content-type": "application/json"}, json.dumps(body.get("body")).encode())
         context = body.get("context", {})
-        return await Invocation(service, handler, body.get("path") or {}, rerun, host, context, body["rerun"]).respond()
+        path = body.get("path") or {}
+        return await Invocation(service, handler, path, rerun, host, context, body["rerun"], is_queued=False).respond()
     try:
         return await dispatch(service, kind, name, body, request, host)
     except Exception as error:
@@ -72,11 +74,13 @@ async def dispatch(service: Registry[Any], kind: str, name: str, body: Any, requ
             return _acts.check_state(saga, body)
         case "crons", Cron() as cron:
             attempt = Attempt(name, _TIMEOUT.total_seconds())
-            return await attempt.run(cron.function, _answers.cron(cron, body), host.in_spare_thread, host.hang_up)
+            return await attempt.run(
+                cron.function, _answers.cron(cron, body), host.in_spare_thread, host.client.hang_up
+            )
         case "subscribers", Subscriber(is_call=True) as it:
             attempt = Attempt(name, (duration_of(it.options.get("timeout")) or _TIMEOUT).total_seconds())
             work = _answers.call(it, body, request.headers["webhook-id"], attempt)
-            return await attempt.run(it.function, work, host.in_spare_thread, host.hang_up)
+            return await attempt.run(it.function, work, host.in_spare_thread, host.client.hang_up)
         case "subscribers", (Subscriber() | SagaStep(has_transaction=True)) as consumer:
             if _is_batch(body):
                 work = _deliveries.deliver_batch(
@@ -94,7 +98,7 @@ async def dispatch(service: Registry[Any], kind: str, name: str, body: Any, requ
             work = _deliveries.reset(database, hooks, body["delivery"])
         case _:
             return Response.text(404, f"{service.name} has no {kind}/{name}: run `meshctl sync`, and deploy both")
-    in_thread = host.in_spare_thread if _is_batch(body) else host.in_delivery_thread
+    in_thread = host.in_spare_thread if _is_batch(body) else host.in_thread
     return await run(work, is_async=database.is_async, in_thread=in_thread)
 
 

@@ -1,13 +1,11 @@
-"""Runs blocking handlers in threads, and replaces the thread of a handler that has outlived its time limit.
+"""Runs blocking handlers in threads. No job waits for one: the queue limits requests, and the sidecar its deliveries.
 
-Python cannot stop a thread. So an overdue job is abandoned: its caller goes on, and another job takes its place.
+Python cannot stop a thread. So an overdue job is abandoned: its caller goes on, while the thread keeps running.
 """
 
 import asyncio
 import sys
 import threading
-import time
-from collections import deque
 from collections.abc import Callable
 from concurrent.futures import Executor, Future, InvalidStateError, ThreadPoolExecutor
 from contextlib import suppress
@@ -15,27 +13,21 @@ from contextvars import copy_context
 from functools import partial
 from typing import Any, TypeVar
 
-from ._patience import limit
-
 T = TypeVar("T")
 
 _ABANDONED_MAX = 512
-_STANDSTILL_SECONDS = 60
 
 _this_thread = threading.local()
 
 
 class Threads(Executor):
-    """Runs up to `size` jobs at once. To abandon a running job, cancel its future or give it an exception."""
+    """To abandon a running job, cancel its future or give it an exception."""
 
-    def __init__(self, size: int) -> None:
-        self._size = size
+    def __init__(self) -> None:
         self._executor = ThreadPoolExecutor(sys.maxsize, "sagamesh")
         self._lock = threading.Lock()
-        self._waiting: deque[tuple[Future[Any], Callable[[], Any]]] = deque()
         self._running: set[Future[Any]] = set()
         self._abandoned: set[Future[Any]] = set()
-        self._latest_start = 0.0
 
     async def run(self, function: Callable[[], T]) -> T:
         """Calls `function` with a copy of the caller's context variables."""
@@ -44,31 +36,21 @@ class Threads(Executor):
     def submit(self, function: Callable[..., T], /, *arguments: Any, **named: Any) -> Future[T]:
         # The future stays pending while its job runs, because a running future cannot be cancelled.
         job: Future[T] = Future()
-        job.add_done_callback(self._make_room)
+        job.add_done_callback(self._abandon)
         with self._lock:
-            self._waiting.append((job, partial(function, *arguments, **named)))
-            self._start_waiting()
+            self._running.add(job)
+        self._executor.submit(self._work, job, partial(function, *arguments, **named))
         return job
 
-    def is_exhausted(self) -> bool:
-        """Whether too many abandoned jobs still run, or jobs wait and no thread has become free for a long time."""
-        stands_still = bool(self._waiting) and time.monotonic() > self._latest_start + limit(_STANDSTILL_SECONDS)
-        return stands_still or len(self._abandoned) >= _ABANDONED_MAX
+    def are_exhausted(self) -> bool:
+        """Whether too many abandoned jobs still run."""
+        return len(self._abandoned) >= _ABANDONED_MAX
 
-    def _make_room(self, job: Future[Any]) -> None:
+    def _abandon(self, job: Future[Any]) -> None:
         with self._lock:
             if job in self._running:
                 self._running.remove(job)
                 self._abandoned.add(job)
-            self._start_waiting()
-
-    def _start_waiting(self) -> None:
-        while self._waiting and len(self._running) < self._size:
-            job, function = self._waiting.popleft()
-            if not job.done():
-                self._running.add(job)
-                self._latest_start = time.monotonic()
-                self._executor.submit(self._work, job, function)
 
     def _work(self, job: Future[Any], function: Callable[[], Any]) -> None:
         _this_thread.job = job
@@ -84,15 +66,8 @@ class Threads(Executor):
             finish()
 
 
-workers = Threads(64)
-"""The threads of requests. The event loop's own executor has too few on a small machine."""
-spares = Threads(sys.maxsize)
-"""The threads of deliveries, outside calls and cron runs. The sidecar limits their number, so none has to wait."""
+threads = Threads()
 
 
 def current_job() -> Future[Any] | None:
     return getattr(_this_thread, "job", None)
-
-
-def are_exhausted() -> bool:
-    return workers.is_exhausted() or spares.is_exhausted()

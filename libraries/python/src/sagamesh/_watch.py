@@ -21,6 +21,8 @@ _IDLE_SECONDS_MAX = 30
 
 time_limit: ContextVar[float | None] = ContextVar("time_limit", default=None)
 """The seconds that the next transaction may take."""
+lock_limit: ContextVar[int | None] = ContextVar("lock_limit", default=None)
+"""The `lock_timeout` in milliseconds that the next claim of a request sets for its transaction."""
 current_watch: "ContextVar[Watch | None]" = ContextVar("current_watch", default=None)
 
 
@@ -152,14 +154,17 @@ class Watch:
 
 
 def selection(function: str, placeholders: list[str]) -> str:
-    """The statement that calls `mesh.<function>`, and sets the limits that a watched transaction needs after that."""
+    """The statement that calls `mesh.<function>`, and sets the limits that a watched transaction needs."""
     statement = f"select mesh.{function}({', '.join(placeholders)})"
     watch = current_watch.get()
     if watch is None:
         return statement
     # A delivery's claim limits its idle time itself.
     if function in ("claim_request", "claim_redo"):
-        return f"{statement}, {_default('idle_in_transaction_session_timeout', f'{limit(_IDLE_SECONDS_MAX)}s')}"
+        statement += f", {_default('idle_in_transaction_session_timeout', f'{limit(_IDLE_SECONDS_MAX)}s')}"
+        # The drivers send their own `begin`. A function in `from` runs first, so the limit covers the claim too.
+        milliseconds = lock_limit.get()
+        return f"{statement} from set_config('lock_timeout', '{milliseconds}', true)" if milliseconds else statement
     # The sentinel cannot end a session behind a pooler, so a statement would run on with its locks after a cut, unless
     # the server looks for its client. Not every system can.
     if function == ("begin_batch" if watch.is_shared else "claim_all") and not watch._is_direct():

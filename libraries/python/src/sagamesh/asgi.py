@@ -8,6 +8,7 @@ from urllib.parse import quote, unquote
 from ._http import BODY_BYTES_MAX, Problem, Request, Response
 from ._incoming import Incoming
 from ._operations import Host
+from ._queue import Client
 from ._record import Received
 from ._registry import Registry
 from ._routing import route
@@ -32,7 +33,7 @@ def application(service: Registry[Any]) -> Callable[[Message, Receive, Send], Aw
             try:
                 answer, bytes_max = route(service, scope["method"], _path(scope))
                 request = await read(scope, receive, bytes_max, scope)
-                response = await answer(request, Host(hang_up=partial(_hang_up, receive)))
+                response = await answer(request, Host(client=Client(partial(_hang_up, receive))))
             except Problem as problem:
                 response = Response.of_problem(problem)
             await _send(response, send)

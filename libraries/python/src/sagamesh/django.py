@@ -8,11 +8,13 @@ from contextlib import (
     contextmanager,
     nullcontext,
 )
+from dataclasses import replace
 from functools import partial
 from typing import Any, TypeAlias
 
 from asgiref.sync import sync_to_async
 from django.core.exceptions import BadRequest, PermissionDenied
+from django.core.handlers.wsgi import WSGIRequest
 from django.db import DEFAULT_DB_ALIAS, connections, transaction
 from django.db.backends.base.base import BaseDatabaseWrapper
 from django.db.backends.signals import connection_created
@@ -45,6 +47,7 @@ from ._routing import not_allowed
 from ._savepoints import Savepoints
 from ._screen import Screen
 from ._watch import Watch, selection
+from .wsgi import client_of
 
 __all__ = ["Django", "Tx", "database_settings", "record_requests", "urls"]
 
@@ -53,7 +56,6 @@ Tx: TypeAlias = _effects.Tx[BaseDatabaseWrapper, Publishes]
 # A lone transaction runs in the request's own thread, whose connections Django manages.
 _HOST = Host(
     in_thread=lambda function: sync_to_async(function)(),
-    in_delivery_thread=lambda function: sync_to_async(function)(),
     in_spare_thread=in_spare_thread,
     answered_errors=(Http404, PermissionDenied, BadRequest),
     can_share=False,
@@ -318,7 +320,8 @@ def _view(service: Registry[Any], operations: dict[str, Operation]) -> Any:
         operation = operations[request.method]
         if (operation.batch or 1) > 1:
             keep_alone(operation, "under Django's URLs, each request has its own thread and connection")
-        return _send(await Invocation(service, operation, parameters, _receive(request), _HOST).respond())
+        host = replace(_HOST, client=client_of(request.META)) if isinstance(request, WSGIRequest) else _HOST
+        return _send(await Invocation(service, operation, parameters, _receive(request), host).respond())
 
     return view
 

@@ -1,15 +1,16 @@
 """Mounts a service into a FastAPI application."""
 
 from collections.abc import Awaitable, Callable, Sequence
-from dataclasses import replace
 from functools import partial
 from typing import Any
 
 from fastapi import FastAPI, Request, Response, params
+from starlette.requests import ClientDisconnect
 
 from . import _http, _sidecar
 from ._handlers import Operation
 from ._operations import Host, Invocation
+from ._queue import Client
 from ._registry import Registry
 from .asgi import _hang_up, read
 
@@ -36,8 +37,7 @@ def mount(
         async def answer(received: _http.Request) -> _http.Response:
             kind = request.path_params["kind"]
             name = request.path_params["name"]
-            host = replace(_host(app), hang_up=partial(_hang_up, request.receive))
-            return await _sidecar.answer(service, kind, name, received, host)
+            return await _sidecar.answer(service, kind, name, received, _host(app, request))
 
         return await _serve(request, _sidecar.BATCH_BYTES_MAX, answer)
 
@@ -57,9 +57,9 @@ def mount(
     service._is_mounted = True
 
 
-def _host(app: FastAPI) -> Host:
+def _host(app: FastAPI, request: Request) -> Host:
     handled = (it for it in app.exception_handlers if isinstance(it, type) and it is not Exception)
-    return Host(answered_errors=tuple(handled))
+    return Host(answered_errors=tuple(handled), client=Client(partial(_hang_up, request.receive)))
 
 
 def _endpoint(app: FastAPI, service: Registry[Any], operation: Operation) -> Callable[[Request], Awaitable[Response]]:
@@ -67,7 +67,7 @@ def _endpoint(app: FastAPI, service: Registry[Any], operation: Operation) -> Cal
         path = {it.name: request.path_params[it.name] for it in operation.path_parameters}
 
         async def answer(received: _http.Request) -> _http.Response:
-            return await Invocation(service, operation, path, received, _host(app)).respond()
+            return await Invocation(service, operation, path, received, _host(app, request)).respond()
 
         return await _serve(request, _http.BODY_BYTES_MAX, answer)
 
@@ -81,7 +81,10 @@ async def _serve(
     chunks = request.stream()
 
     async def receive() -> dict[str, Any]:
-        chunk = await anext(chunks, None)
+        try:
+            chunk = await anext(chunks, None)
+        except ClientDisconnect:
+            return {"type": "http.disconnect"}
         return {"type": "http.request", "body": chunk or b"", "more_body": chunk is not None}
 
     try:

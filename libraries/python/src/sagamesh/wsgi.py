@@ -7,7 +7,9 @@ server several, as with `gunicorn --threads 16`. Workers of gevent and eventlet 
 import asyncio
 import io
 import os
+import socket
 from collections.abc import Awaitable, Iterable
+from dataclasses import replace
 from functools import cache
 from http.client import responses
 from threading import Lock, Thread
@@ -18,6 +20,7 @@ from wsgiref.types import StartResponse, WSGIApplication, WSGIEnvironment
 from ._http import BODY_BYTES_MAX, Problem, Request, Response
 from ._incoming import Incoming
 from ._operations import Host
+from ._queue import Client
 from ._record import Received
 from ._registry import Registry
 from ._routing import Answer, matching, route, sidecar_route
@@ -83,7 +86,22 @@ class RecordRequests:
 
 def answer_with(answer: Answer, environ: WSGIEnvironment, body: bytes, host: Host, native: Any) -> Response:
     request = Request(_headers(environ), body, environ.get("REMOTE_ADDR"), native, environ.get("QUERY_STRING", ""))
-    return _wait_for(answer(request, host))
+    return _wait_for(answer(request, replace(host, client=client_of(environ))))
+
+
+def client_of(environ: WSGIEnvironment) -> Client:
+    """WSGI does not report that a client has left, but gunicorn and Werkzeug's server expose its socket."""
+    connection = environ.get("gunicorn.socket") or environ.get("werkzeug.socket")
+    return Client(has_left=lambda: isinstance(connection, socket.socket) and _has_ended(connection), holds_thread=True)
+
+
+def _has_ended(connection: socket.socket) -> bool:
+    try:
+        # A copy has neither the original's timeout nor its TLS, which cannot peek.
+        with socket.socket(fileno=socket.dup(connection.fileno())) as copy:
+            return copy.recv(1, socket.MSG_PEEK | socket.MSG_DONTWAIT) == b""
+    except OSError as error:
+        return isinstance(error, ConnectionError)
 
 
 def _read(environ: WSGIEnvironment, bytes_max: int) -> bytes:

@@ -100,7 +100,7 @@ class Bed:
             raise ValueError(f"{self._service.name} has no operation for {route}")
         lower = {"content-type": "application/json"} | {name.lower(): it for name, it in (headers or {}).items()}
         request = Request(lower, to_json(body, by_alias=True))
-        invocation = Invocation(self._service, *found[0], request, Host(can_share=False), context)
+        invocation = Invocation(self._service, *found[0], request, Host(), context, is_queued=False)
         try:
             response = self._wait(invocation.execute())
         except Problem as problem:
