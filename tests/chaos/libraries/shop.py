@@ -27,6 +27,10 @@ class NewOrder(BaseModel):
     total: int
 
 
+class Restock(BaseModel):
+    quantity: int
+
+
 class Order(Event, key="customer"):
     order_id: int
     customer: str
@@ -116,6 +120,11 @@ def sell(tx: Tx[Sold | Refused], order: Charged) -> None:
         tx.publish(Refused(**order.model_dump()))
     else:
         tx.publish(Sold(**order.model_dump()))
+
+
+@inventory.operation("POST /stock/{sku}/restocks")
+def restock(tx: Tx, sku: str, body: Restock) -> None:
+    tx.db.execute("update stock set on_hand = on_hand + %s where sku = %s", [body.quantity, sku])
 
 
 if __name__ == "__main__":

@@ -82,6 +82,10 @@ inventory.subscriber("sell", Charged, { publishes: [Sold, Refused] }, async (tx,
   tx.publish(outcome, order);
 });
 
+inventory.operation("POST /stock/{sku}/restocks", z.object({ quantity: z.int() }), {}, async (tx, body, { sku }) => {
+  await tx.db.query("update stock set on_hand = on_hand + $1 where sku = $2", [body.quantity, sku]);
+});
+
 const selected = Object.entries({ orders, payments, inventory }).find(([name]) => name === process.env.SERVICE);
 if (!selected) throw new Error("SERVICE must be orders, payments or inventory");
 await selected[1].main();

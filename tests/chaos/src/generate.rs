@@ -6,7 +6,7 @@ use crate::schedule::{
     Service, SmtpFailure, Trigger,
 };
 
-/// The range of the number of faults in a run.
+/// The range of the number of faults in a run, besides the timed ones.
 const FAULTS: (u64, u64) = (3, 7);
 /// The range of a run's minimum number of orders.
 const ORDERS: (u64, u64) = (60, 120);
@@ -32,6 +32,9 @@ const POINTS: [(&str, u64); 12] = [
 const HOURS: i64 = 2 * 3_600;
 /// The range of delays after which a fault follows the previous one, to hit the recovery from it.
 const RECOVERY_MILLIS: (u64, u64) = (50, 2_500);
+/// Mixed into the seed for the timed faults. With this value the first three seeds have none, which keeps the smoke tests short,
+/// and the first ten have each three times.
+const TIMED: u64 = 0x2e57_0000_0000_0000;
 
 /// Generates the schedule of a seed for any of the shops.
 pub(crate) fn of(application: Application, seed: u64, profile: Profile) -> Schedule {
@@ -41,7 +44,8 @@ pub(crate) fn of(application: Application, seed: u64, profile: Profile) -> Sched
     let mut dice = SeededRng::new(seed);
     let orders = narrow(dice.between(LIBRARY_ORDERS.0, LIBRARY_ORDERS.1));
     let load = Load { orders, clients: LIBRARY_CLIENTS, per_second: narrow(dice.between(20, 40)) };
-    let events = events(&mut dice, orders, of_a_library);
+    let mut events = events(&mut dice, orders, of_a_library);
+    add_timed_faults(&mut events, seed, Profile::Small);
     let name = format!("random {seed} in {}", application.name());
     Schedule { application, aimed: false, ..Schedule::aimed(seed, name, Profile::Small, load, events) }
 }
@@ -64,6 +68,7 @@ pub(crate) fn random(seed: u64, profile: Profile) -> Schedule {
     if events.iter().any(loses) {
         events.retain(|event| !matches!(event.what, Fault::Poison { .. }));
     }
+    add_timed_faults(&mut events, seed, profile);
     Schedule { aimed: false, ..Schedule::aimed(seed, format!("random {seed}"), profile, load, events) }
 }
 
@@ -90,6 +95,26 @@ fn events(dice: &mut SeededRng, orders: u32, fault: impl Fn(&mut SeededRng) -> F
         events.push(Event { when, what });
     }
     events
+}
+
+/// Adds each timed fault to one schedule in four. They begin just after the last of the other faults has begun: they hold
+/// their server for long, and a fault that waited for it could find the load over.
+fn add_timed_faults(events: &mut Vec<Event>, seed: u64, profile: Profile) {
+    let mut dice = SeededRng::new(seed ^ TIMED);
+    let drawn = [(); 3].map(|()| dice.between(1, 4) == 1);
+    let faults = [
+        Fault::Overload { millis: dice.between(4_000, 8_000) },
+        Fault::RowLocked { millis: dice.between(3_000, 8_000) },
+        Fault::RoutesLost { leads: dice.between(0, 1) == 1 },
+    ];
+    let accepted = events.iter().map(|event| event.when.accepted).fold(1, u32::max);
+    let latest = events.iter().map(|event| event.when.then_millis).fold(0, u64::max);
+    for (what, is_drawn) in faults.into_iter().zip(drawn) {
+        if is_drawn && what.needs() <= profile {
+            let then_millis = latest + dice.between(RECOVERY_MILLIS.0, RECOVERY_MILLIS.1);
+            events.push(Event { when: Trigger { then_millis, ..Trigger::after(accepted) }, what });
+        }
+    }
 }
 
 /// Picks a fault for a shop on a library, which has sidecars and no fail-points.
@@ -218,7 +243,7 @@ mod tests {
     fn every_fault_can_begin_within_its_load() {
         for seed in 0..500 {
             let schedule = random(seed, Profile::Full);
-            assert!((1..=7).contains(&schedule.events.len()));
+            assert!((1..=10).contains(&schedule.events.len()));
             for event in &schedule.events {
                 assert!(event.when.accepted < schedule.load.orders, "{event}");
                 let armed = matches!(event.what, Fault::FailPoint { .. });
@@ -239,8 +264,8 @@ mod tests {
             }
             kinds.len()
         };
-        // Excludes faults that need an external tool or an otherwise healthy shop. The full profile adds eight.
-        assert_eq!((kinds(Profile::Small), kinds(Profile::Full)), (25, 33));
+        // Excludes faults that need an external tool or an otherwise healthy shop. The full profile adds nine.
+        assert_eq!((kinds(Profile::Small), kinds(Profile::Full)), (27, 36));
         let events: Vec<Event> = of(Profile::Small).collect();
         let points: BTreeSet<&str> = events
             .iter()
@@ -255,7 +280,16 @@ mod tests {
     #[test]
     fn ten_seeds_cover_every_fault_of_a_shop_on_a_library() {
         let events = (1..11).flat_map(|seed| of(Application::Python, seed, Profile::Small).events);
-        assert_eq!(events.map(|event| discriminant(&event.what)).collect::<HashSet<_>>().len(), 10);
+        assert_eq!(events.map(|event| discriminant(&event.what)).collect::<HashSet<_>>().len(), 12);
+    }
+
+    #[test]
+    fn the_first_ten_seeds_have_every_timed_fault_and_the_smoke_tests_have_none() {
+        let timed = |seeds: std::ops::Range<u64>| {
+            let faults = seeds.flat_map(|seed| random(seed, Profile::Full).events).map(|event| event.what);
+            faults.filter(Fault::is_timed).map(|fault| discriminant(&fault)).collect::<HashSet<_>>().len()
+        };
+        assert_eq!((timed(1..4), timed(1..11)), (0, 3));
     }
 
     #[test]

@@ -57,6 +57,8 @@ pub(crate) struct Tally {
     pub(crate) struck: BTreeSet<(String, String)>,
     /// The fail-points that any process reached.
     pub(crate) points: BTreeSet<String>,
+    /// Each timed recovery, with its milliseconds.
+    pub(crate) recoveries: Vec<(&'static str, u64)>,
 }
 
 /// One injected fault, with its actual start and end.

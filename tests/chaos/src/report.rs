@@ -72,6 +72,14 @@ impl<'a> Report<'a> {
         if let (Some(p50), Some(p99)) = (self.recovery_millis_p50, self.recovery_millis_p99) {
             text += &format!("  recovery after the last fault: p50 {p50} ms, p99 {p99} ms\n");
         }
+        let mut slowest: BTreeMap<&str, u64> = BTreeMap::new();
+        for &(what, millis) in self.outcomes.iter().flat_map(|outcome| &outcome.tally.recoveries) {
+            let most = slowest.entry(what).or_default();
+            *most = millis.max(*most);
+        }
+        for (what, millis) in slowest {
+            text += &format!("  {what}: within {millis} ms\n");
+        }
         if !self.points_missed.is_empty() {
             text += &format!("  fail-points that no process has reached: {}\n", self.points_missed.join(", "));
         }

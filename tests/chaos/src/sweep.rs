@@ -38,6 +38,13 @@ pub(crate) fn all(profile: Profile) -> Vec<Schedule> {
     ];
     lists.extend(flushes.map(|(name, fault)| (name.to_owned(), vec![at(15, fault)])));
     order::across_replicas(&mut lists);
+    let timed = [
+        ("timed: inventory is overloaded", Fault::Overload { millis: 10_000 }),
+        ("timed: a row is locked", Fault::RowLocked { millis: 5_000 }),
+        ("timed: the leading node loses its routes", Fault::RoutesLost { leads: true }),
+        ("timed: a following node loses its routes", Fault::RoutesLost { leads: false }),
+    ];
+    lists.extend(timed.map(|(name, fault)| (name.to_owned(), vec![at(15, fault)])));
     let mut schedules = numbered(SEEDS, profile, lists);
     let seed = SEEDS + schedules.len() as u64;
     schedules.push(Schedule::aimed(seed, "no fault".to_owned(), Profile::Full, FAULTLESS_LOAD, Vec::new()));
@@ -288,9 +295,9 @@ mod tests {
         let names = |all: &[(String, Profile)]| all.iter().map(|(name, _)| name.clone()).collect::<Vec<_>>();
         assert_eq!(names(&small), names(&full));
         let larger = small.iter().filter(|(_, profile)| *profile == Profile::Full).count();
-        // Four faults for each of two kinds of node, one damaged store, two rollbacks, seven kills of notifications, seven mail
+        // Five faults for each of two kinds of node, one damaged store, two rollbacks, seven kills of notifications, seven mail
         // server failures, a killed node while replicas change, and the run without a fault.
-        assert_eq!(larger, 8 + 1 + 2 + 7 + 7 + 1 + 1);
+        assert_eq!(larger, 10 + 1 + 2 + 7 + 7 + 1 + 1);
     }
 
     #[test]

@@ -11,6 +11,7 @@ mod dev;
 pub mod http;
 pub mod library;
 pub mod observer;
+pub mod open_loop;
 pub mod page;
 pub mod playwright;
 mod project;

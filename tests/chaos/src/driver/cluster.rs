@@ -5,13 +5,13 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use acceptance::shop::{Broker, meshctl};
+use acceptance::shop::{Broker, End, meshctl};
 use anyhow::{Context, Result, ensure};
 use async_nats::jetstream;
 use futures_util::TryStreamExt;
 use futures_util::future::try_join_all;
 use sagamesh_testkit::{Nats, NatsCluster, StoreCopy, wait};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use super::broker::{BROKER, STREAM, retry};
 use super::run::{Run, hold};
@@ -29,6 +29,10 @@ const MAILED: &str = "KV_inbox_notifications";
 const JETSTREAM_ACCOUNT: &str = "MESH";
 /// How much a damaged store is truncated: about one and a half events.
 const CUT_BYTES: u64 = 1_500;
+/// The manual promises that a cut-off replica's work is taken over within this time.
+const TAKEN_OVER_WITHIN: Duration = Duration::from_secs(30);
+/// So many orders that every replica almost certainly owns the key of one.
+const PROBE_ORDERS: i64 = 16;
 
 impl Run<'_> {
     pub(super) async fn kill_node(&self, leads: bool, millis: u64) -> Result<()> {
@@ -67,6 +71,35 @@ impl Run<'_> {
             hold(connected).await;
         }
         self.shop.servers().broker().ready().await
+    }
+
+    /// Cuts a node off from the others until new orders have been confirmed without it. Services still reach the node.
+    pub(super) async fn cut_routes(&self, leads: bool) -> Result<()> {
+        let _held = self.lock(BROKER).await;
+        let cluster = self.shop.servers().broker().cluster()?;
+        let node = which(cluster, leads).await?;
+        cluster.isolate(node);
+        self.confirm_orders("orders end while a nats-server has no routes").await?;
+        cluster.rejoin(node).await?;
+        self.confirm_orders("orders end after the routes are back").await?;
+        self.shop.servers().broker().ready().await
+    }
+
+    /// Places new orders, and limits the time until all are confirmed.
+    async fn confirm_orders(&self, what: &'static str) -> Result<()> {
+        let begun = Instant::now();
+        let customer = self.shop.customer("EUR", PROBE_ORDERS).await?;
+        let sku = self.shop.stocked(PROBE_ORDERS).await?;
+        let lines = [(sku.as_str(), 1, 1)];
+        let orders = try_join_all((0..PROBE_ORDERS).map(|_| self.shop.place(customer, "EUR", &lines))).await?;
+        let confirmed = async {
+            for order in orders {
+                self.shop.ends(order, End::Confirmed).await?;
+            }
+            Ok(Instant::now())
+        };
+        self.time_recovery(what, begun, TAKEN_OVER_WITHIN, confirmed).await;
+        Ok(())
     }
 
     /// Kills a follower, and truncates its store.

@@ -149,7 +149,11 @@ impl Run<'_> {
     }
 
     /// Applies a fault to a service's server, while holding the lock that excludes other faults.
-    async fn exclusively(&self, service: Service, fault: impl AsyncFnOnce(&Postgres) -> Result<()>) -> Result<()> {
+    pub(super) async fn exclusively(
+        &self,
+        service: Service,
+        fault: impl AsyncFnOnce(&Postgres) -> Result<()>,
+    ) -> Result<()> {
         let postgres = self.shop.servers().postgres(service.of_shop())?;
         let _held = self.lock(&postgres.address().to_string()).await;
         fault(postgres).await

@@ -34,6 +34,7 @@ impl Run<'_> {
             invariants::answers(&self.shop.answers(), false),
             invariants::processes(self.shop.all_replicas().count(), &seen.tally.crashes, false),
         ]);
+        report.extend(self.findings().checks.clone());
         let batches = checks::batches(&evidence);
         if !report.is_clean() {
             seen.verdict = Verdict::Broken(report.to_string());

@@ -40,6 +40,7 @@ impl Run<'_> {
             Fault::BrokerRestart => self.restart_broker().await,
             Fault::NodeKill { leads, millis } => self.kill_node(*leads, *millis).await,
             Fault::NodeIsolated { leads, how, millis } => self.isolate_node(*leads, *how, *millis).await,
+            Fault::RoutesLost { leads } => self.cut_routes(*leads).await,
             Fault::NodeDamaged { millis } => self.damage_node(*millis).await,
             Fault::NodesRolledBack { nodes, millis } => self.roll_back_nodes(*nodes, *millis).await,
             Fault::DatabaseCrash { service, millis } => self.crash_database(*service, *millis).await,
@@ -51,6 +52,8 @@ impl Run<'_> {
             Fault::SessionsEnded { service } => self.end_sessions(*service).await,
             Fault::OutboxLocked { service, millis } => self.lock_outbox(*service, *millis).await,
             Fault::StockLocked { millis } => self.lock_stock(*millis).await,
+            Fault::RowLocked { millis } => self.lock_row(*millis).await,
+            Fault::Overload { millis } => self.overload(*millis).await,
             Fault::SessionsUsedUp { service, millis } => self.use_up_sessions(*service, *millis).await,
             Fault::TransactionOpen { service, millis } => self.stay_in_transaction(*service, *millis).await,
             Fault::LateCommits { service, commits, delay_millis } => {

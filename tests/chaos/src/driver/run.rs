@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use acceptance::checker::{self, Check};
@@ -62,8 +62,18 @@ pub(super) struct Run<'a> {
     pub(super) calm: AtomicBool,
     begun: Instant,
     fired: Mutex<Vec<Fired>>,
+    findings: Mutex<Findings>,
+    /// When something last happened that may delay the recovery from a timed fault.
+    pub(super) disturbed: Mutex<Option<Instant>>,
     /// One lock per component, so that each has one fault at a time.
     locks: Mutex<BTreeMap<String, Arc<tokio::sync::Mutex<()>>>>,
+}
+
+/// What faults have checked and measured while they ran.
+#[derive(Default)]
+pub(super) struct Findings {
+    pub(super) checks: Vec<Check>,
+    pub(super) recoveries: Vec<(&'static str, u64)>,
 }
 
 /// The results of a completed run.
@@ -128,6 +138,8 @@ async fn start(bench: &Bench, schedule: &Schedule, outcome: &mut Outcome) -> Res
         calm: AtomicBool::new(false),
         begun: Instant::now(),
         fired: Mutex::default(),
+        findings: Mutex::default(),
+        disturbed: Mutex::default(),
         locks: Mutex::default(),
     };
     let seen = within(RUN_LIMIT, run.through()).await;
@@ -201,7 +213,13 @@ impl Run<'_> {
     }
 
     fn seen(&self, verdict: Verdict, recovery: Option<Duration>) -> Seen {
-        Seen { verdict, looked: Vec::new(), tally: tally::of_processes(self.shop, self.schedule), recovery }
+        let recoveries = self.findings().recoveries.clone();
+        let tally = Tally { recoveries, ..tally::of_processes(self.shop, self.schedule) };
+        Seen { verdict, looked: Vec::new(), tally, recovery }
+    }
+
+    pub(super) fn findings(&self) -> MutexGuard<'_, Findings> {
+        self.findings.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Runs all checks, and sets the verdict.
@@ -236,6 +254,7 @@ impl Run<'_> {
             own.push(invariants::histories(histories::of_each_node(cluster).await));
         }
         report.extend(own);
+        report.extend(self.findings().checks.clone());
         seen.looked = invariants::looked(&report);
         let not_struck = coverage::not_struck(self.schedule, &seen.tally);
         if !report.is_clean() {
@@ -275,7 +294,11 @@ impl Run<'_> {
         self.healed.subscribe().wait_for(|healed| *healed >= others).await?;
         hold(event.when.then_millis).await;
         let begun = self.begun.elapsed();
+        if !event.what.is_timed() {
+            self.disturb();
+        }
         self.inject(&event.what).await.with_context(|| event.to_string())?;
+        self.disturb();
         // An armed fail-point has not necessarily fired yet.
         if event.what.armed().is_none() {
             let fired = Fired {
@@ -302,7 +325,7 @@ pub(super) async fn hold(millis: u64) {
     sleep_until(Instant::now() + Duration::from_millis(millis)).await;
 }
 
-fn millis(duration: Duration) -> u64 {
+pub(super) fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 

@@ -116,6 +116,8 @@ pub(crate) enum Fault {
         how: Cut,
         millis: u64,
     },
+    /// One node of the cluster loses its routes and keeps its clients, until orders have ended without it.
+    RoutesLost { leads: bool },
     /// A follower is killed, and restarts with a truncated store.
     NodeDamaged { millis: u64 },
     /// Some nodes of the cluster restart from an older copy of their stores, before the others.
@@ -134,6 +136,10 @@ pub(crate) enum Fault {
     OutboxLocked { service: Service, millis: u64 },
     /// Another session locks the stock rows, which every order needs.
     StockLocked { millis: u64 },
+    /// Another session locks one stock row for at least `millis`, while retrying clients keep asking for it.
+    RowLocked { millis: u64 },
+    /// Retrying clients arrive at inventory four times as fast as it can answer them.
+    Overload { millis: u64 },
     /// Another client occupies every session of a PostgreSQL server.
     SessionsUsedUp { service: Service, millis: u64 },
     /// Another session holds a long transaction open in a service's database.
@@ -190,6 +196,11 @@ impl Fault {
         matches!(self, Fault::FailPoint { action: Action::Panic, .. })
     }
 
+    /// Whether the suite limits the time that the shop takes to recover from this fault.
+    pub(crate) fn is_timed(&self) -> bool {
+        matches!(self, Fault::Overload { .. } | Fault::RowLocked { .. } | Fault::RoutesLost { .. })
+    }
+
     /// Whether services must commit a key's events in the order that the stream has at the end. A republished event gets a new
     /// place in the stream, and a dead letter holds back its own subscriber only.
     pub(crate) fn keeps_order(&self) -> bool {
@@ -219,6 +230,7 @@ impl Fault {
         match self {
             Fault::NodeKill { .. }
             | Fault::NodeIsolated { .. }
+            | Fault::RoutesLost { .. }
             | Fault::NodeDamaged { .. }
             | Fault::NodesRolledBack { .. }
             | Fault::MailerKill { .. }

@@ -37,6 +37,7 @@ impl fmt::Display for Fault {
             Fault::NodeIsolated { leads, how, millis } => {
                 write!(out, "{} cut off for {millis} ms: {how:?}", node(*leads))
             }
+            Fault::RoutesLost { leads } => write!(out, "{} loses its routes and keeps its clients", node(*leads)),
             Fault::NodeDamaged { millis } => {
                 write!(out, "SIGKILL a following nats-server, down for {millis} ms, the end of its store cut off")
             }
@@ -58,6 +59,8 @@ impl fmt::Display for Fault {
                 write!(out, "lock the outbox of {} for {millis} ms", service.of_shop())
             }
             Fault::StockLocked { millis } => write!(out, "lock the rows of all goods for {millis} ms"),
+            Fault::RowLocked { millis } => write!(out, "lock one row that clients ask for, for at least {millis} ms"),
+            Fault::Overload { millis } => write!(out, "overload inventory for {millis} ms"),
             Fault::SessionsUsedUp { service, millis } => {
                 write!(out, "no session left for {} for {millis} ms", service.of_shop())
             }
