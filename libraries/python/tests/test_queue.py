@@ -2,6 +2,7 @@
 
 import asyncio
 import socket
+import time
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import ExitStack, asynccontextmanager, suppress
 from typing import Any
@@ -155,18 +156,28 @@ def test_under_wsgi_the_socket_shows_that_a_client_has_left(open_shop: Open, fra
     assert shop.runs == ["before", "held"]
 
 
-def test_an_overload_leaves_threads_of_a_wsgi_server_free(monkeypatch: pytest.MonkeyPatch) -> None:
-    async def refused() -> list[int]:
-        loop = asyncio.get_running_loop()
-        queue = _queue.RequestQueue(lambda: 0)
-        tickets = [_queue.Ticket(_queue.Client(holds_thread=True), lambda _: None) for _ in range(12)]
-        for ticket, now in zip(tickets, [0.0] + [1.9] * 10 + [2.0], strict=True):
-            monkeypatch.setattr(loop, "time", lambda now=now: now)
-            assert not any(ticket.is_refused for ticket in tickets)
-            queue.enter(ticket)
-        return [index for index, ticket in enumerate(tickets) if ticket.is_refused]
+def test_the_wait_for_a_thread_of_a_wsgi_server_counts_as_time_in_the_queue() -> None:
+    async def begins(waited_seconds: float) -> bool:
+        with suppress(_queue.Overloaded):
+            async with queue.slot(_queue.Client(waited_seconds=waited_seconds)):
+                return True
+        return False
 
-    assert asyncio.run(refused()) == [0, 1, 2, 3]
+    async def scenario() -> None:
+        async with queue.slot(_queue.Client()):
+            # The server's backlog is refused at once, although the queue itself is empty in between.
+            assert [await begins(seconds) for seconds in (2, 0.9, 0.3)] == [False] * 3
+        assert (await begins(0.3), queue._is_overloaded) == (True, True)
+        assert (await begins(0), queue._is_overloaded) == (True, False)
+
+    queue = _queue.RequestQueue(lambda: 1)
+    asyncio.run(scenario())
+    with socket.create_server(("127.0.0.1", 0)) as server, socket.create_connection(server.getsockname()) as client:
+        began = time.monotonic()
+        client.sendall(b"POST")
+        with server.accept()[0] as accepted:
+            until(lambda: wsgi.client_of({"gunicorn.socket": accepted}).waited_seconds >= 0.05)
+            assert wsgi.client_of({"werkzeug.socket": accepted}).waited_seconds < time.monotonic() - began + 0.1
 
 
 @every_adapter

@@ -146,7 +146,14 @@ class Invocation:
         return await run(work, is_async=self.service.database.is_async, in_thread=self.host.in_thread)
 
     def _slot(self) -> AbstractAsyncContextManager[None]:
-        return self.service.database._queue.slot(self.host.client) if self.is_queued else nullcontext()
+        return self.service.database._queue.slot(self._entering_client()) if self.is_queued else nullcontext()
+
+    def _entering_client(self) -> Client:
+        """The wait in the server counts only when the request first enters the queue."""
+        client = self.host.client
+        if client.waited_seconds:
+            self.host = replace(self.host, client=replace(client, waited_seconds=0))
+        return client
 
     def _arguments(self) -> tuple[dict[str, Any], str]:
         """The handler's arguments, and the body's text."""
@@ -181,7 +188,7 @@ class Invocation:
         else:
             given, variables = await self._prepare(body)
         joined = Joined(variables.run(self._claim, given), Member(partial(self._work, arguments, given), variables))
-        with _batcher(self.service, self.operation).joined(joined, self.host.client) as waiting:
+        with _batcher(self.service, self.operation).joined(joined, self._entering_client()) as waiting:
             await waiting.turn
             if waiting.lone_run:
                 result = await _to_its_end(self._settle((arguments, body)), variables)

@@ -23,8 +23,6 @@ from ._patience import limit
 
 _WAIT_SECONDS = 2
 _OVERLOADED_WAIT_SECONDS = 0.25
-# Once all threads of a WSGI server wait here, further requests and deliveries pile up in the server, out of sight.
-_OVERLOADED_THREADS_MAX = 8
 _WARN_EVERY_SECONDS = 60
 
 HangUp = Callable[[], Awaitable[bool]]
@@ -43,7 +41,8 @@ class Client:
 
     hang_up: HangUp | None = None
     has_left: Callable[[], bool] = lambda: False
-    holds_thread: bool = False
+    waited_seconds: float = 0
+    """How long the request has waited for a thread of its WSGI server. That counts as time in the queue."""
 
 
 @dataclass(eq=False)
@@ -80,7 +79,7 @@ class RequestQueue:
         self._waiting: OrderedDict[Ticket, None] = OrderedDict()
         self._running: set[Ticket] = set()
         self._decided: list[Ticket] = []
-        self._nonempty_since = math.inf
+        self._nonempty_since = self._removed_at = -math.inf
         self._is_overloaded = False
         self._warned_at = -math.inf
 
@@ -102,33 +101,38 @@ class RequestQueue:
     def enter(self, ticket: Ticket) -> None:
         self._slots = self._count_slots()
         with self._changing() as now:
-            ticket.arrived_at = now
+            ticket.arrived_at = now - ticket.client.waited_seconds
+            if newest := next(reversed(self._waiting), None):
+                ticket.arrived_at = max(ticket.arrived_at, newest.arrived_at)
+            elif ticket.arrived_at >= self._removed_at:
+                # The queue was empty, and this request was not waiting in the server then.
+                self._nonempty_since = ticket.arrived_at
+                self._is_overloaded = False
             self._waiting[ticket] = None
-            self._nonempty_since = min(self._nonempty_since, now)
             if ticket.client.has_left():
-                self._refuse(ticket, now)
-            self._expire(now)
-            if ticket.gate is None:
+                self._drop(ticket, now)
+            elif ticket.gate is None:
                 self._dispatch(now)
 
     @contextmanager
     def watching(self, ticket: Ticket) -> Iterator[None]:
         """The block in which a request waits. It is refused when its time is up or its client hangs up."""
 
-        def expire(due: float) -> None:
+        def expire(seconds: float) -> None:
             with self._changing() as now:
                 # A timer may ring a little early.
-                self._expire(max(now, due))
+                self._expire(max(now, ticket.arrived_at + seconds))
 
         async def listen(hang_up: HangUp) -> None:
             if await hang_up():
-                self._withdraw(ticket)
+                with self._changing() as now:
+                    if ticket in self._waiting:
+                        self._drop(ticket, now)
 
         watchers: list[asyncio.TimerHandle | asyncio.Task[None]] = []
         if ticket in self._waiting:
             for seconds in (_OVERLOADED_WAIT_SECONDS, limit(_WAIT_SECONDS)):
-                due = ticket.arrived_at + seconds
-                watchers.append(ticket.loop.call_at(due, expire, due))
+                watchers.append(ticket.loop.call_at(ticket.arrived_at + seconds, expire, seconds))
             if ticket.client.hang_up:
                 watchers.append(ticket.loop.create_task(listen(ticket.client.hang_up)))
         try:
@@ -139,11 +143,12 @@ class RequestQueue:
 
     def leave(self, ticket: Ticket) -> None:
         """Frees the request's slot, or its place if it still waits."""
-        self._withdraw(ticket)
-        if ticket in self._running:
-            with self._changing() as now:
-                self._running.discard(ticket)
+        with self._changing() as now:
+            if ticket in self._running:
+                self._running.remove(ticket)
                 self._dispatch(now)
+            elif ticket in self._waiting:
+                self._drop(ticket, now)
 
     def open(self, gate: Gate) -> None:
         with self._changing() as now:
@@ -171,12 +176,6 @@ class RequestQueue:
                 with suppress(RuntimeError):
                     ticket.loop.call_soon_threadsafe(ticket.notify, ticket)
 
-    def _withdraw(self, ticket: Ticket) -> None:
-        with self._changing() as now:
-            if ticket in self._waiting:
-                self._refuse(ticket, now)
-                self._expire(now)
-
     def _in_order(self) -> Iterator[Ticket]:
         return reversed(self._waiting) if self._is_overloaded else iter(self._waiting)
 
@@ -194,17 +193,20 @@ class RequestQueue:
     def _begin(self, ticket: Ticket, now: float) -> bool:
         """Takes a request out of the queue, and returns whether its client is still there."""
         if ticket.client.has_left():
-            self._refuse(ticket, now)
-            self._expire(now)
+            self._drop(ticket, now)
         else:
             self._remove(ticket)
         return not ticket.is_refused
 
+    def _drop(self, ticket: Ticket, now: float) -> None:
+        """Refuses a request whose client has left. That may begin an overload, which shortens the others' time."""
+        self._refuse(ticket, now)
+        self._expire(now)
+
     def _expire(self, now: float) -> None:
         while oldest := next(iter(self._waiting), None):
             seconds = _OVERLOADED_WAIT_SECONDS if self._is_overloaded else limit(_WAIT_SECONDS)
-            is_crowded = oldest.client.holds_thread and len(self._waiting) > _OVERLOADED_THREADS_MAX
-            if now < oldest.arrived_at + seconds and not (self._is_overloaded and is_crowded):
+            if now < oldest.arrived_at + seconds:
                 return
             self._refuse(oldest, now)
 
@@ -220,6 +222,4 @@ class RequestQueue:
 
     def _remove(self, ticket: Ticket) -> None:
         del self._waiting[ticket]
-        if not self._waiting:
-            self._nonempty_since = math.inf
-            self._is_overloaded = False
+        self._removed_at = ticket.loop.time()

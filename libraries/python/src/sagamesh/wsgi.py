@@ -1,16 +1,22 @@
 """Serves a service inside a WSGI application.
 
 A request holds one of the server's threads until it is answered, also while it waits for an outcome. So give the
-server several, as with `gunicorn --threads 16`. Workers of gevent and eventlet are refused.
+server more threads than the pool has connections, as with `gunicorn --threads 16` for a pool of five. Workers of gevent
+and eventlet are refused.
+
+With gunicorn and Werkzeug's server, a request whose client has left does not begin. On Linux, its wait for a thread
+also counts as time in the queue of requests. Other servers expose neither fact, so limit their backlog yourself.
 """
 
 import asyncio
 import io
 import os
 import socket
+import sys
 from collections.abc import Awaitable, Iterable
+from contextlib import suppress
 from dataclasses import replace
-from functools import cache
+from functools import cache, partial
 from http.client import responses
 from threading import Lock, Thread
 from typing import Any, TypeVar
@@ -90,9 +96,19 @@ def answer_with(answer: Answer, environ: WSGIEnvironment, body: bytes, host: Hos
 
 
 def client_of(environ: WSGIEnvironment) -> Client:
-    """WSGI does not report that a client has left, but gunicorn and Werkzeug's server expose its socket."""
+    """WSGI tells nothing about a client's connection, but gunicorn and Werkzeug's server expose its socket."""
     connection = environ.get("gunicorn.socket") or environ.get("werkzeug.socket")
-    return Client(has_left=lambda: isinstance(connection, socket.socket) and _has_ended(connection), holds_thread=True)
+    if not isinstance(connection, socket.socket):
+        return Client()
+    return Client(has_left=partial(_has_ended, connection), waited_seconds=_seconds_since_data(connection))
+
+
+def _seconds_since_data(connection: socket.socket) -> float:
+    """The time since the end of the request has reached this machine. It is `tcpi_last_data_recv` of Linux."""
+    if sys.platform == "linux":
+        with suppress(OSError):
+            return int.from_bytes(connection.getsockopt(socket.SOL_TCP, socket.TCP_INFO, 56)[52:], sys.byteorder) / 1000
+    return 0
 
 
 def _has_ended(connection: socket.socket) -> bool:
