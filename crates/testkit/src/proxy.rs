@@ -63,6 +63,8 @@ struct Links {
     open: AtomicU64,
     /// The number of earliest connections that are permanently silent.
     forgotten: watch::Sender<u64>,
+    /// The ports, as the server sees them, of further connections that are permanently silent.
+    forgotten_ports: watch::Sender<Vec<u16>>,
 }
 
 impl Proxy {
@@ -90,6 +92,7 @@ impl Proxy {
             accepted: AtomicU64::new(0),
             open: AtomicU64::new(0),
             forgotten: watch::Sender::new(0),
+            forgotten_ports: watch::Sender::default(),
         };
         let resets = watch::Sender::new(0);
         let proxy = Proxy { port, links: Arc::new(links), accepting: Mutex::new(None), resets };
@@ -121,6 +124,12 @@ impl Proxy {
     /// The connections that exist stay open and carry nothing any more, as behind a firewall that has lost its state. New ones work.
     pub fn forget(&self) {
         self.links.forgotten.send_replace(self.accepted());
+    }
+
+    /// Like [`forget`](Proxy::forget), for the one connection that the server sees as coming from `port`. PostgreSQL shows that
+    /// as `client_port` in `pg_stat_activity`.
+    pub fn forget_port(&self, port: u16) {
+        self.links.forgotten_ports.send_modify(|ports| ports.push(port));
     }
 
     /// Like [`forget`](Proxy::forget), for each connection once it has carried nothing for this long, as a firewall does.
@@ -240,10 +249,13 @@ impl Links {
             let lanes = [&self.to_server, &self.to_client];
             let is_reset = async { while resets.changed().await.is_ok() && earlier < *resets.borrow() {} };
             let mut forgotten = self.forgotten.subscribe();
+            let mut forgotten_ports = self.forgotten_ports.subscribe();
+            let port = server.local_addr().map_or(0, |address| address.port());
             let carried = async {
                 tokio::select! {
                     carried = link::carry(&mut client, &mut server, lanes) => return carried,
                     _ = forgotten.wait_for(|forgotten| earlier < *forgotten) => {}
+                    _ = forgotten_ports.wait_for(|ports| ports.contains(&port)) => {}
                 }
                 std::future::pending().await
             };

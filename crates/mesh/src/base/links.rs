@@ -3,8 +3,10 @@
 //! A statement may legitimately take long, so operations have no timeout of their own. Instead, each belongs to a generation of
 //! connections. When the sentinel finds a generation lost, its operations fail and the pools close its connections.
 //!
-//! A firewall may also forget only the idle connections, which the sentinel's never is. Their first use reveals that.
+//! A firewall may also forget only the idle connections, which the sentinel's never is. Their first use reveals that. For a busy
+//! connection, the sentinel asks the server whether it is still working on a [watched](Links::watch) statement.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -43,6 +45,21 @@ struct Current {
     trusted_from: Option<Instant>,
     /// When a sentinel probe last succeeded; `None` while the sentinel has no connection.
     answered_at: Option<Instant>,
+    /// The backends of this generation whose replies are awaited, and since when.
+    watched: BTreeSet<(i32, Instant)>,
+}
+
+/// The sentinel watches a backend until this is dropped.
+#[derive(Debug)]
+pub(crate) struct Watch {
+    links: Links,
+    entry: (i32, Instant),
+}
+
+impl Drop for Watch {
+    fn drop(&mut self) {
+        self.links.lock().watched.remove(&self.entry);
+    }
 }
 
 impl Current {
@@ -104,11 +121,24 @@ impl Links {
         }
     }
 
+    /// Tells the sentinel that the caller waits for the backend with this process id, and for nothing else.
+    pub(crate) fn watch(&self, backend: i32) -> Watch {
+        let entry = (backend, Instant::now());
+        self.lock().watched.insert(entry);
+        Watch { links: self.clone(), entry }
+    }
+
+    /// The backends that have been watched for at least `time`.
+    pub(crate) fn watched_for(&self, time: Duration) -> Vec<i32> {
+        self.lock().watched.iter().filter(|(_, since)| since.elapsed() >= time).map(|(backend, _)| *backend).collect()
+    }
+
     /// Abandons the current connections. Their operations are cancelled only after `grace`, since most fail on their own.
     pub(crate) fn give_up(&self, grace: Duration) {
         let ended = {
             let mut current = self.lock();
             current.generation += 1;
+            current.watched.clear();
             current.distrust();
             std::mem::take(&mut current.ended)
         };

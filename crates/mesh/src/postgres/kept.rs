@@ -11,10 +11,11 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use sqlx::pool::PoolConnection;
-use sqlx::{PgConnection, PgPool, Postgres};
+use sqlx::{Connection, PgConnection, PgPool, Postgres};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 
+use super::sentinel::own_backend;
 use crate::base::links::Links;
 
 /// How long a connection is kept before the pool sees it again, and can retire it.
@@ -31,13 +32,14 @@ const POOL_SHARE: u32 = 4;
 
 /// A connection that returns to its pool when it is dropped.
 pub(crate) trait Pooled: Send + Sized + 'static {
-    /// Returns an unused connection to its pool.
+    /// Returns an unused connection to its pool, after a round trip. If the connection is lost, this wait can be cancelled, unlike
+    /// the pool's own test.
     fn give_back(self) -> impl Future<Output = sqlx::Result<()>> + Send;
 }
 
 impl Pooled for PoolConnection<Postgres> {
-    async fn give_back(self) -> sqlx::Result<()> {
-        Ok(())
+    async fn give_back(mut self) -> sqlx::Result<()> {
+        self.ping().await
     }
 }
 
@@ -47,6 +49,8 @@ pub(crate) struct Place {
     _permit: OwnedSemaphorePermit,
     /// When the connection left the pool.
     since: Instant,
+    /// The process id of its backend, if the sentinel watches its statements.
+    backend: Option<i32>,
 }
 
 /// Keeps some connections of one pool between their uses. Clones share them.
@@ -79,11 +83,6 @@ impl<C: Pooled> Keeper<C> {
     /// Keeps up to `most` connections of a pool whose connections `links` may abandon.
     pub(crate) fn new(pool: PgPool, links: Links, most: u32) -> Self {
         let places = most.min(pool.options().get_max_connections() / POOL_SHARE);
-        Self::with_places(pool, links, places)
-    }
-
-    /// Keeps this many connections, of a pool that was sized for them.
-    pub(crate) fn with_places(pool: PgPool, links: Links, places: u32) -> Self {
         let places = Arc::new(Semaphore::new(places as usize));
         Self(Arc::new(Shared { pool, links, places, idle: Mutex::default() }))
     }
@@ -106,7 +105,7 @@ impl<C: Pooled> Keeper<C> {
         let since = Instant::now();
         let connection = acquiring.await?;
         let permit = Arc::clone(&self.0.places).try_acquire_owned().ok();
-        Ok((connection, permit.map(|permit| Place { _permit: permit, since })))
+        Ok((connection, permit.map(|permit| Place { _permit: permit, since, backend: None })))
     }
 
     /// Whether the connection of this place may be kept once more.
@@ -155,8 +154,15 @@ impl Keeper<PoolConnection<Postgres>> {
     pub(crate) async fn run<T>(&self, work: impl AsyncFnOnce(&mut PgConnection) -> sqlx::Result<T>) -> sqlx::Result<T> {
         let (mut connection, place) = match self.take() {
             Some((connection, place)) => (connection, Some(place)),
-            None => self.admit(self.pool().acquire()).await?,
+            None => {
+                let (mut connection, mut place) = self.admit(self.pool().acquire()).await?;
+                if let Some(place) = &mut place {
+                    place.backend = own_backend(&mut connection).await?.map(|(pid, _)| pid);
+                }
+                (connection, place)
+            }
         };
+        let _watch = place.as_ref().and_then(|place| place.backend).map(|backend| self.0.links.watch(backend));
         let result = work(&mut connection).await?;
         if let Some(place) = place.filter(|place| self.may_keep(place)) {
             self.keep(connection, place);

@@ -7,6 +7,7 @@ mod outage;
 pub(crate) mod pooler;
 pub(crate) mod pools;
 pub(crate) mod privileges;
+pub(crate) mod relay_pool;
 pub(crate) mod sandboxed;
 pub(crate) mod schema;
 mod sentinel;

@@ -8,10 +8,12 @@ use futures_util::future::BoxFuture;
 use sqlx::migrate::Migrator;
 use sqlx::postgres::{PgConnectOptions, PgPoolOptions};
 use sqlx::{Connection, PgConnection, PgPool};
+use tokio::time::Instant;
 
 use super::errors::{database_error, is_outage};
 use super::outage::{self, Outages};
 use super::pooler;
+use super::relay_pool::{RelayPool, Source};
 use super::schema::{self, Tables};
 use super::sentinel::{Examiner, Sentinel};
 use crate::base::backoff::Backoff;
@@ -21,6 +23,7 @@ use crate::base::context::ServiceContext;
 use crate::base::errors::{Refused, describe};
 use crate::base::isolation::Isolation;
 use crate::base::lifecycle::{Check, Lifecycle};
+use crate::base::links::SENTINEL_EVERY;
 use crate::base::patience;
 
 /// Connections of the relay: one reads, two move, one keeps the leases.
@@ -75,6 +78,7 @@ const TESTED_AFTER: Duration = Duration::from_millis(250);
 /// The connections of a process: the relay's are its own, so that neither starves the other.
 pub(crate) struct Pools {
     pub(crate) work: PgPool,
+    /// Serves the checks at the start, and then only opens connections for the [`RelayPool`].
     pub(crate) relay: PgPool,
     examiner: Arc<Examiner>,
 }
@@ -113,6 +117,18 @@ impl Pools {
             work: pool(work, config.database_connections_max, patience::limit(WORK_ACQUIRE_TIMEOUT), &examiner),
             relay: pool(relay, relay_connections, patience::limit(RELAY_ACQUIRE_TIMEOUT), &examiner),
             examiner,
+        })
+    }
+
+    /// Creates the pool on which the relay runs. Call this before the outage handler runs, which changes the connect options.
+    pub(crate) fn relay_pool(&self, config: &Config, lifecycle: &Lifecycle) -> RelayPool {
+        let own_url = config.relay_database_url.as_ref();
+        RelayPool::new(Source {
+            opener: self.relay.clone(),
+            address: (own_url.unwrap_or(&config.database_url).clone(), self.relay.connect_options()),
+            work: own_url.is_none().then(|| self.work.clone()),
+            links: self.examiner.context.links.clone(),
+            readiness: lifecycle.readiness().clone(),
         })
     }
 
@@ -244,8 +260,9 @@ fn test_idle(
     })
 }
 
-/// Tests a returned connection while the sentinel is overdue. The pool's own test has no timeout, so an unresponsive connection
-/// would hold its slot forever; this one can be cancelled.
+/// Tests a returned connection that may not answer: one with an unfinished statement or rollback, and any while the sentinel is
+/// overdue. The pool's own test follows, and has no timeout, so an unresponsive connection would hold its slot forever. This one
+/// ends when the connections are replaced.
 fn test_returned(
     connection: &mut PgConnection,
     age: Duration,
@@ -253,7 +270,20 @@ fn test_returned(
 ) -> BoxFuture<'_, sqlx::Result<bool>> {
     Box::pin(async move {
         let links = &context.links;
-        Ok(links.trusts(age) && (links.has_recent_answer() || links.bound(connection.ping()).await.is_ok()))
+        // `flush` waits for outstanding replies, and costs no round trip if there are none.
+        let test = async { if links.has_recent_answer() { connection.flush().await } else { connection.ping().await } };
+        let returned_at = Instant::now();
+        let is_trusted = || links.trusts(age + returned_at.elapsed());
+        let distrusted = async {
+            while is_trusted() {
+                tokio::time::sleep(SENTINEL_EVERY).await;
+            }
+        };
+        tokio::select! {
+            biased;
+            tested = test => Ok(tested.is_ok() && is_trusted()),
+            () = distrusted => Ok(false),
+        }
     })
 }
 

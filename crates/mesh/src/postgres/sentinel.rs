@@ -4,6 +4,9 @@
 //! waits for no lock and no disk, so a timeout points to the network or the server. Behind a pooler only the sentinel notices a
 //! change of server, since the process keeps its connections.
 //!
+//! Other connections may be lost while the sentinel's works. So when a statement of the relay, or a frequent one of the runtime,
+//! is overdue, the sentinel asks the server about it. If the server is not working on it, all connections are replaced.
+//!
 //! A pooler in transaction mode also delays the probe while all its server connections are in use. Its queue is served in
 //! order, so a second connection tells the two cases apart: the first is lost if the second cannot log in, or is answered
 //! before it.
@@ -44,7 +47,7 @@ const QUEUE_MAX: Duration = Duration::from_secs(120);
 const BACKENDS_MAX: usize = 1_024;
 
 /// A server process, by pid and start time. The pid alone could have been reused, or belong to another server.
-type Backend = (i32, Option<OffsetDateTime>);
+pub(super) type Backend = (i32, Option<OffsetDateTime>);
 
 /// Examines the connections of one pool.
 #[derive(Debug)]
@@ -98,7 +101,7 @@ impl Examiner {
 }
 
 /// `None` behind a pooler, and where the role may not read the server's views.
-async fn own_backend(connection: &mut PgConnection) -> sqlx::Result<Option<Backend>> {
+pub(super) async fn own_backend(connection: &mut PgConnection) -> sqlx::Result<Option<Backend>> {
     // No row behind a pooler. A setting has the source `client` only in a backend that was started for this very connection; a pooler
     // drops it, or applies it with `SET`.
     let select = sqlx::query!(
@@ -110,6 +113,25 @@ async fn own_backend(connection: &mut PgConnection) -> sqlx::Result<Option<Backe
     );
     match select.map(|row| (row.pid, row.backend_start)).fetch_optional(connection).await {
         Err(sqlx::Error::Database(error)) if error.code().is_some_and(|code| is_about_schema(&code)) => Ok(None),
+        found => found,
+    }
+}
+
+/// Returns those of `backends` that have ended, or have been waiting for their client for `time`. None are returned where the role
+/// may not read the server's views.
+async fn not_working(connection: &mut PgConnection, backends: &[i32], time: Duration) -> sqlx::Result<Vec<i32>> {
+    let select = sqlx::query_scalar!(
+        r#"
+        select awaited.pid as "pid!"
+        from unnest($1::integer[]) as awaited (pid) left join pg_stat_activity as activity on activity.pid = awaited.pid
+        where activity.pid is null
+           or (wait_event = 'ClientRead' and state_change < clock_timestamp() - make_interval(secs => $2::float8))
+        "#,
+        backends,
+        time.as_secs_f64()
+    );
+    match select.fetch_all(connection).await {
+        Err(sqlx::Error::Database(error)) if error.code().is_some_and(|code| is_about_schema(&code)) => Ok(Vec::new()),
         found => found,
     }
 }
@@ -160,6 +182,13 @@ enum Loss {
     Error(sqlx::Error),
     /// The connection was abandoned with the others, or a busy pooler has closed it.
     Replaced,
+}
+
+/// What an answered probe has found.
+enum Probed {
+    Healthy,
+    /// Another connection waits for a reply that will never come.
+    LostStatement,
 }
 
 impl Sentinel {
@@ -241,7 +270,7 @@ impl Sentinel {
 
     async fn ask(&self, connection: &mut PgConnection, is_pooled: bool) -> Result<(), Loss> {
         let deadline = Instant::now() + QUEUE_MAX;
-        let mut probe = pin!(self.examiner.examine(connection));
+        let mut probe = pin!(self.probe(connection));
         let answer = match timeout(patience::limit(SILENCE_MAX), &mut probe).await {
             Ok(answer) => answer,
             Err(_) if is_pooled => tokio::select! {
@@ -255,8 +284,23 @@ impl Sentinel {
             Err(error) if is_pooled && is_busy(&error) => {
                 Err(if self.outwait_queue(deadline).await { Loss::Replaced } else { Loss::Silence })
             }
-            answer => answer.map_err(Loss::Error),
+            Err(error) => Err(Loss::Error(error)),
+            Ok(Probed::LostStatement) => Err(Loss::Silence),
+            Ok(Probed::Healthy) => Ok(()),
         }
+    }
+
+    async fn probe(&self, connection: &mut PgConnection) -> sqlx::Result<Probed> {
+        self.examiner.examine(connection).await?;
+        let overdue = || self.examiner.context.links.watched_for(patience::limit(SILENCE_MAX));
+        let backends = overdue();
+        if backends.is_empty() {
+            return Ok(Probed::Healthy);
+        }
+        let lost = not_working(connection, &backends, SILENCE_MAX / 2).await?;
+        // A process that was suspended has read its replies by now.
+        let is_lost = overdue().iter().any(|backend| lost.contains(backend));
+        Ok(if is_lost { Probed::LostStatement } else { Probed::Healthy })
     }
 
     /// Probes on new connections for as long as the pooler is busy. Returns whether one succeeded before `deadline`.

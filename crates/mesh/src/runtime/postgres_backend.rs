@@ -152,8 +152,8 @@ impl Backend for Service {
         let soft = lifecycle.soft();
         self.share_connections(config, &mesh);
         if relays(*role, config) {
-            let mut relay =
-                Relay::new(pools.relay.clone(), Arc::clone(context), Arc::clone(broker), handed, soft.clone());
+            let pool = pools.relay_pool(config, lifecycle);
+            let mut relay = Relay::new(pool, Arc::clone(context), Arc::clone(broker), handed, soft.clone());
             if *role == Role::Sandbox {
                 relay.move_at_once();
             }

@@ -2,6 +2,7 @@
 
 mod broker_faults;
 mod burst;
+mod connections;
 mod crowd;
 mod database_faults;
 mod late_commits;

@@ -12,6 +12,12 @@ use crate::base::metrics;
 /// The name of the check that fails while the service may have missed events.
 const GAP: &str = "gap";
 
+/// The name of the check that fails while the database has no connection left for the relay.
+const RELAY: &str = "relay";
+
+/// How long one such refusal counts. The relay tries again sooner, unless it has no need to, as in a broker outage.
+const RELAY_REFUSAL_VALID_FOR: Duration = Duration::from_secs(30);
+
 /// Something that must hold before traffic is sent to a process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) enum Check {
@@ -75,6 +81,8 @@ struct State {
     recovery: Option<String>,
     /// The events that the service may have missed. It stays ready, since only its deliveries wait.
     gap: Option<Gap>,
+    /// When and why the relay was last refused a connection, unless it has had one since.
+    relay_refusal: Option<(Instant, String)>,
     /// The program behind a sidecar hangs.
     program_needs_restart: bool,
     /// Those of a sidecar and its program's library, as of the latest check of the program.
@@ -93,6 +101,7 @@ impl Default for State {
             is_broker_down: false,
             recovery: None,
             gap: None,
+            relay_refusal: None,
             program_needs_restart: false,
             versions: None,
             checks,
@@ -166,6 +175,21 @@ impl Readiness {
         self.lock().is_broker_down = false;
     }
 
+    /// Records that the relay cannot publish for lack of a database connection, which makes the process unready.
+    pub(crate) fn relay_is_refused(&self, reason: String) {
+        metrics::check(RELAY, false);
+        if self.lock().relay_refusal.replace((Instant::now(), reason.clone())).is_none() {
+            tracing::warn!(check = RELAY, reason, "a readiness check fails");
+        }
+    }
+
+    pub(crate) fn relay_is_connected(&self) {
+        if self.lock().relay_refusal.take().is_some() {
+            metrics::check(RELAY, true);
+            tracing::info!(check = RELAY, "a readiness check passes again");
+        }
+    }
+
     /// Marks the process unready, regardless of the checks.
     pub(crate) fn drain(&self) {
         self.lock().draining = true;
@@ -228,6 +252,10 @@ impl Readiness {
         }
         if let Some(gap) = state.gap {
             checks.push(CheckReport { name: GAP.to_owned(), ok: false, detail: Some(gap.to_string()) });
+        }
+        if let Some((_, reason)) = state.relay_refusal.as_ref().filter(|(at, _)| now < *at + RELAY_REFUSAL_VALID_FOR) {
+            ready = false;
+            checks.push(CheckReport { name: RELAY.to_owned(), ok: false, detail: Some(reason.clone()) });
         }
         if state.recovery.is_some() {
             checks.push(CheckReport { name: "recovery".to_owned(), ok: false, detail: state.recovery.clone() });

@@ -110,16 +110,16 @@ impl Relay {
             // Block the key first: the move may succeed although its reply is lost. If it failed, the next reload unblocks the
             // key.
             self.reader.blocked.died(&row.key);
-            let mut connection = self.reader.session.take().await?;
+            let mut connection = self.pool.take().await?;
             settle::move_dead(&mut *connection, self.context.instance, row, why).await?;
-            self.reader.session.keep(connection);
+            self.pool.keep(connection);
         } else {
             // Block the key first, because counting may fail.
             let scale = self.jitter();
             self.reader.blocked.failed(&row.key, Instant::now(), scale);
-            let mut connection = self.reader.session.take().await?;
+            let mut connection = self.pool.take().await?;
             settle::count_refusal(&mut *connection, self.context.instance, row, why).await?;
-            self.reader.session.keep(connection);
+            self.pool.keep(connection);
         }
         Ok(())
     }
@@ -172,9 +172,9 @@ impl Relay {
     /// Periodically reloads the keys that are blocked by a dead row.
     pub(super) async fn follow_dead_keys(&mut self) -> Result<(), TurnError> {
         if Instant::now() >= self.dead_keys_due {
-            let mut connection = self.reader.session.take().await?;
+            let mut connection = self.pool.take().await?;
             self.reader.set_dead_keys(settle::dead_keys(&mut *connection).await?);
-            self.reader.session.keep(connection);
+            self.pool.keep(connection);
             self.reader.blocked.prune(Instant::now());
             self.dead_keys_due = Instant::now() + DEAD_KEYS_EVERY;
         }

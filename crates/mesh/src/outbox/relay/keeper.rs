@@ -4,15 +4,14 @@ use std::collections::HashSet;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use sqlx::PgPool;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::leases::{self, Lease};
-use super::session::Session;
 use crate::base::clock::jittered;
 use crate::base::context::ServiceContext;
+use crate::postgres::relay_pool::RelayPool;
 
 /// How often leases are renewed and rebalanced.
 const RENEWAL: Duration = Duration::from_secs(3);
@@ -72,7 +71,7 @@ impl Shared {
 /// Renews the leases until `stop` is cancelled, then releases them. While JetStream is [silent](crate::nats::Broker::silence),
 /// they are left to expire, so that a replica which can publish takes them.
 pub(super) async fn keep(
-    pool: PgPool,
+    pool: RelayPool,
     context: Arc<ServiceContext>,
     shared: Arc<Shared>,
     mut silence: watch::Receiver<bool>,
@@ -81,7 +80,6 @@ pub(super) async fn keep(
     let owner = context.instance;
     let label = format!("{}@{} pid {}", context.name, context.build, std::process::id());
     let mut is_reachable = true;
-    let mut session = Session::of(pool.clone(), &context.links);
     while !stop.is_cancelled() {
         if *silence.borrow_and_update() {
             tracing::warn!("JetStream does not answer, so the relay stops renewing its leases");
@@ -91,9 +89,9 @@ pub(super) async fn keep(
         }
         let mut pause = RENEWAL;
         let renewal = async {
-            let mut connection = session.take().await?;
+            let mut connection = pool.take().await?;
             let renewal = leases::renew(&mut connection, &context, &label, |group| shared.has_left(group)).await?;
-            session.keep(connection);
+            pool.keep(connection);
             Ok::<_, sqlx::Error>(renewal)
         };
         let renewal = context.links.bound(renewal).await;
@@ -124,10 +122,10 @@ pub(super) async fn keep(
             () = stop.cancelled() => {}
         }
     }
-    drop(session);
     shared.held.send_modify(|held| held.leases.clear());
     // Skip resigning if the database has just been unreachable: it would only delay the shutdown.
-    if is_reachable && let Err(error) = leases::resign(&pool, owner).await {
+    let resigning = async { leases::resign(&mut *pool.take().await?, owner).await };
+    if is_reachable && let Err(error) = resigning.await {
         tracing::warn!(%error, "the relay's leases could not be released; they will expire");
     }
 }

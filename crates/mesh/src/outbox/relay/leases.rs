@@ -9,7 +9,7 @@
 
 use std::time::Duration;
 
-use sqlx::{PgConnection, PgPool};
+use sqlx::PgConnection;
 use tokio::time::Instant;
 use uuid::Uuid;
 
@@ -166,15 +166,15 @@ async fn release(connection: &mut PgConnection, owner: Uuid, groups: &[i16]) -> 
 }
 
 /// Releases all leases at shutdown, so that other replicas need not wait for them to expire.
-pub(super) async fn resign(pool: &PgPool, owner: Uuid) -> sqlx::Result<()> {
+pub(super) async fn resign(connection: &mut PgConnection, owner: Uuid) -> sqlx::Result<()> {
     sqlx::query!("update mesh.outbox_lease set owner = null, expires_at = '-infinity' where owner = $1", owner)
-        .execute(pool)
+        .execute(&mut *connection)
         .await?;
     sqlx::query!(
         "delete from mesh.outbox_relay where owner = $1 or expires_at < clock_timestamp() - interval '1 hour'",
         owner
     )
-    .execute(pool)
+    .execute(connection)
     .await?;
     Ok(())
 }

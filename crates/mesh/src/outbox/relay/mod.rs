@@ -16,7 +16,6 @@ mod publish;
 mod reader;
 mod recent;
 mod row;
-mod session;
 mod settle;
 mod settler;
 mod unmoved;
@@ -24,7 +23,6 @@ mod unmoved;
 use std::sync::Arc;
 use std::time::Duration;
 
-use sqlx::PgPool;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -36,6 +34,7 @@ use crate::base::context::ServiceContext;
 use crate::base::failpoints;
 use crate::base::metrics::{self, RelayState};
 use crate::nats::{Broker, STREAM};
+use crate::postgres::relay_pool::RelayPool;
 use ahead::Ahead;
 use conclude::RoundEnd;
 use keeper::{HeldLeases, Shared};
@@ -53,7 +52,7 @@ const POLL: Backoff = Backoff { first: Duration::from_millis(25), longest: Durat
 const POLLS_BEFORE_REST: u32 = 50;
 const POLL_AT_REST: Duration = Duration::from_millis(400);
 
-/// How often an outbox that is known to be empty is read anyway, which tests the relay's connection.
+/// How often an outbox that is known to be empty is read anyway.
 const POLL_WHEN_EMPTY: Duration = Duration::from_secs(15);
 
 /// How long the relay only publishes after an event has ended its rest. All of its bookkeeping is overdue by then, and would
@@ -69,7 +68,7 @@ const STREAM_FOR: Duration = Duration::from_secs(30);
 /// The relay of one process.
 #[derive(Debug)]
 pub(crate) struct Relay {
-    pool: PgPool,
+    pool: RelayPool,
     context: Arc<ServiceContext>,
     broker: Arc<Broker>,
     soft: CancellationToken,
@@ -112,7 +111,7 @@ impl Relay {
     /// Creates a relay with exclusive use of `pool`. Once `soft` is cancelled, it stops publishing and no longer waits for an
     /// unavailable database.
     pub(crate) fn new(
-        pool: PgPool,
+        pool: RelayPool,
         context: Arc<ServiceContext>,
         broker: Arc<Broker>,
         handover: mpsc::Receiver<Committed>,
@@ -121,7 +120,7 @@ impl Relay {
         let settler = Settler::new(pool.clone(), Arc::clone(&context), soft.clone());
         Self {
             generation: context.links.generation(),
-            reader: Reader::new(pool.clone(), &context.links),
+            reader: Reader::new(pool.clone()),
             publisher: Publisher::new(Arc::clone(&broker), Arc::clone(&context)),
             shared: Arc::default(),
             pool,
@@ -240,7 +239,7 @@ impl Relay {
         let generation = self.context.links.generation();
         // Finish the moves first, or acknowledged rows would be republished.
         self.settler.finish(0).await;
-        self.reader = Reader::new(self.pool.clone(), &self.context.links);
+        self.reader = Reader::new(self.pool.clone());
         self.ahead = Ahead::default();
         self.handed.clear();
         while self.handover.try_recv().is_ok() {}

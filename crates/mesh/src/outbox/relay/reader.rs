@@ -3,8 +3,7 @@
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
-use sqlx::pool::PoolConnection;
-use sqlx::{PgConnection, PgPool, Postgres};
+use sqlx::PgConnection;
 use tokio::time::Instant;
 
 use super::blocked::BlockedKeys;
@@ -14,10 +13,9 @@ use super::leases::Lease;
 use super::outcome::Publication;
 use super::recent::RecentKeys;
 use super::row::Row;
-use super::session::Session;
-use crate::base::links::Links;
 use crate::nats::method::BATCH_MAX;
 use crate::outbox::handover::Committed;
+use crate::postgres::relay_pool::{RelayConnection, RelayPool};
 
 /// The maximum size of one round, in bytes.
 const ROUND_BYTES_MAX: usize = 8 * 1_024 * 1_024;
@@ -44,7 +42,9 @@ struct Group {
 /// Reads committed rows of the leased groups.
 #[derive(Debug)]
 pub(super) struct Reader {
-    pub(super) session: Session,
+    pool: RelayPool,
+    /// When the newest connection that the reader has used was opened.
+    newest_connection: Option<Instant>,
     groups: Vec<Group>,
     pub(super) blocked: BlockedKeys,
     /// Claimed and neither settled nor given back: sequence and group.
@@ -63,10 +63,11 @@ pub(super) struct Reader {
 }
 
 impl Reader {
-    pub(super) fn new(pool: PgPool, links: &Links) -> Self {
+    pub(super) fn new(pool: RelayPool) -> Self {
         let now = Instant::now();
         Self {
-            session: Session::of(pool, links),
+            pool,
+            newest_connection: None,
             groups: Vec::new(),
             blocked: BlockedKeys::default(),
             in_flight: HashMap::new(),
@@ -219,7 +220,7 @@ impl Reader {
         let per_group = BATCH_MAX.div_ceil(ranges.len().max(1)).max(64);
         let limit = i64::try_from(per_group).unwrap_or(i64::MAX);
         let mut rows = claim::above(&mut *connection, &ranges, &in_flight, &held, limit).await?;
-        self.session.keep(connection);
+        self.pool.keep(connection);
         let read = rows.len();
         cut(&mut rows);
         // Recovery redoes lost transactions in stream order, so that should match commit order.
@@ -238,10 +239,11 @@ impl Reader {
     }
 
     /// Takes a connection, and resets the floors if it is new. After a failover or a crash the sequence may resume from an
-    /// earlier value, below a floor.
-    async fn connection(&mut self) -> sqlx::Result<PoolConnection<Postgres>> {
-        let connection = self.session.take().await?;
-        if self.session.take_has_new_backend() {
+    /// earlier value, below a floor, and a new connection is the only sign of a crash.
+    async fn connection(&mut self) -> sqlx::Result<RelayConnection> {
+        let connection = self.pool.take().await?;
+        if Some(connection.opened_at()) > self.newest_connection {
+            self.newest_connection = Some(connection.opened_at());
             self.reset_floors();
         }
         Ok(connection)
@@ -265,7 +267,7 @@ impl Reader {
         self.claimed = 0;
         let mut connection = self.connection().await?;
         self.advance_floors_by(&mut connection).await?;
-        self.session.keep(connection);
+        self.pool.keep(connection);
         Ok(())
     }
 

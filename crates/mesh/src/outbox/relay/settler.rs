@@ -4,20 +4,20 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use sqlx::{PgConnection, PgPool};
+use sqlx::PgConnection;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
-use super::session::Session;
 use super::settle::{self, Acknowledged, Stayed, StreamIdentity};
 use crate::base::backoff::Backoff;
 use crate::base::clock::jittered;
 use crate::base::context::ServiceContext;
 use crate::base::failpoints;
 use crate::postgres::errors::{is_cancelled, is_conflict, is_outage};
+use crate::postgres::relay_pool::RelayPool;
 
 /// The back-off for moving rows while the database is unavailable. They are already acknowledged, so republishing them would
 /// only create duplicates.
@@ -42,7 +42,7 @@ const GATHER_MAX: usize = 256;
 /// Runs the moves.
 #[derive(Debug)]
 pub(super) struct Settler {
-    pool: PgPool,
+    pool: RelayPool,
     context: Arc<ServiceContext>,
     stop: CancellationToken,
     running: VecDeque<Moving>,
@@ -55,12 +55,10 @@ pub(super) struct Settler {
     last_round_at: Instant,
     /// The end of the last pause between rounds that a move could not have waited out.
     busy_since: Instant,
-    /// The connections of finished moves.
-    sessions: Vec<Session>,
 }
 
-/// The sequences being moved, and the task that moves them, which returns its connection.
-type Moving = (Vec<i64>, JoinHandle<(MoveEnd, Session)>);
+/// The sequences being moved, and the task that moves them.
+type Moving = (Vec<i64>, JoinHandle<MoveEnd>);
 
 /// How a move ended. The default stands for an abandoned move, whose result is unknown.
 #[derive(Debug, Default)]
@@ -82,7 +80,7 @@ pub(super) struct Moved {
 
 impl Settler {
     /// `stop` ends the wait for an unavailable database. The next lease holder then republishes the rows that were not moved.
-    pub(super) fn new(pool: PgPool, context: Arc<ServiceContext>, stop: CancellationToken) -> Self {
+    pub(super) fn new(pool: RelayPool, context: Arc<ServiceContext>, stop: CancellationToken) -> Self {
         Self {
             pool,
             context,
@@ -93,7 +91,6 @@ impl Settler {
             was_large: false,
             last_round_at: Instant::now(),
             busy_since: Instant::now(),
-            sessions: Vec::new(),
         }
     }
 
@@ -105,18 +102,17 @@ impl Settler {
         if self.add(identity, &rows) {
             return Vec::new();
         }
-        let moves_max = (self.pool.options().get_max_connections() as usize).saturating_sub(OTHER_CONNECTIONS);
+        let moves_max = self.pool.max_connections().saturating_sub(OTHER_CONNECTIONS);
         let finished = self.finish(moves_max.saturating_sub(1)).await;
         let (sender, more) = mpsc::unbounded_channel();
         self.gathering = gathers.then_some((identity, sender));
         let sequences = rows.iter().map(|row| row.seq).collect();
-        let mut session = self.sessions.pop().unwrap_or_else(|| Session::of(self.pool.clone(), &self.context.links));
+        let pool = self.pool.clone();
         let context = Arc::clone(&self.context);
         let stop = self.stop.clone();
         let task = tokio::spawn(async move {
             let rows = gather(rows, more, gap).await;
-            let ended = move_rows(&mut session, &context, &stop, identity, &rows).await;
-            (ended, session)
+            move_rows(&pool, &context, &stop, identity, &rows).await
         });
         self.running.push_back((sequences, task));
         finished
@@ -154,10 +150,7 @@ impl Settler {
         while self.running.len() > most || self.running.front().is_some_and(|(_, task)| task.is_finished()) {
             let Some((sequences, task)) = self.running.pop_front() else { break };
             let MoveEnd { complete, stayed } = match task.await {
-                Ok((ended, session)) => {
-                    self.sessions.push(session);
-                    ended
-                }
+                Ok(ended) => ended,
                 Err(error) => {
                     tracing::error!(%error, "a task that moves acknowledged rows ended");
                     MoveEnd::default()
@@ -189,7 +182,7 @@ async fn gather(
 }
 
 async fn move_rows(
-    session: &mut Session,
+    pool: &RelayPool,
     context: &ServiceContext,
     stop: &CancellationToken,
     identity: StreamIdentity,
@@ -198,7 +191,7 @@ async fn move_rows(
     let mut failures = 0;
     loop {
         failpoints::hit("relay.after_ack_before_mark");
-        match context.links.bound(move_once(session, context.instance, identity, rows)).await {
+        match context.links.bound(move_once(pool, context.instance, identity, rows)).await {
             Ok(ended) => {
                 failpoints::hit("relay.after_mark");
                 return ended;
@@ -216,12 +209,12 @@ async fn move_rows(
 }
 
 async fn move_once(
-    session: &mut Session,
+    pool: &RelayPool,
     owner: Uuid,
     identity: StreamIdentity,
     rows: &[Acknowledged],
 ) -> sqlx::Result<MoveEnd> {
-    let mut connection = session.take().await?;
+    let mut connection = pool.take().await?;
     let moved = match settle::move_sent(&mut *connection, owner, identity, rows).await {
         Err(error) if is_refusal(&error) => {
             tracing::warn!(%error, rows = rows.len(), "the database refuses to move acknowledged rows; they go one by one");
@@ -231,7 +224,7 @@ async fn move_once(
     };
     let left = (rows.len() as u64).saturating_sub(moved);
     let stayed = if left == 0 { Vec::new() } else { settle::stayed(&mut *connection, owner, identity, rows).await? };
-    session.keep(connection);
+    pool.keep(connection);
     Ok(MoveEnd { complete: stayed.len() as u64 == left, stayed })
 }
 

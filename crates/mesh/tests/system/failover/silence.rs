@@ -1,5 +1,8 @@
 //! A service never waits indefinitely for a database that is unresponsive or read-only.
 
+use std::time::Duration;
+
+use futures_util::future::try_join_all;
 use sagamesh::clock::{Clock, System};
 use sagamesh::testing::Running;
 use sagamesh_testkit::{Direction, Postgres, PostgresOptions, Proxy, wait};
@@ -47,6 +50,39 @@ async fn old_connections_that_fall_silent_are_replaced_and_their_locks_released(
 
     world.until_count(ANSWERS_SENT, 21).await;
     assert_eq!(world.count("select count(*) from effect").await, 21);
+    running.stop().await.unwrap();
+}
+
+/// The connections of the sentinel and of the relay keep working.
+#[tokio::test]
+async fn a_work_pool_gets_its_slots_back_when_only_its_own_connections_are_forgotten() {
+    let (world, proxy, _postgres) = behind_a_proxy().await;
+    let running = start_through(&world, &proxy, AnswerOpened::always()).await;
+    let pool = running.mesh().pool();
+    let mut transaction = pool.begin().await.unwrap();
+    let own: i32 = sqlx::query_scalar("select inet_client_port()").fetch_one(&mut *transaction).await.unwrap();
+    let polling = "select client_port from pg_stat_activity
+                   where application_name = 'probe work' and query ~ 'has_due_event' and query_start > now() - interval '1 s'";
+    let polling = || sqlx::query_scalar::<_, i32>(polling).fetch_one(world.pool());
+    // This connection is kept, once the tasks of the start have stopped competing for its place.
+    let mut last = None;
+    let kept = loop {
+        let port = wait::until("the shared poll", PATIENCE, polling).await.unwrap();
+        if last.replace(port) == Some(port) {
+            break port;
+        }
+        wait::elapse(Duration::from_secs(1)).await;
+    };
+    for port in [own, kept] {
+        proxy.forget_port(u16::try_from(port).unwrap());
+    }
+    // Its rollback is never answered.
+    drop(transaction);
+
+    let replaced = || async { polling().await.ok().filter(|port| *port != kept).ok_or("it hangs") };
+    wait::until("the poll to use another connection", PATIENCE, replaced).await.unwrap();
+    let all_slots = || try_join_all((0..pool.options().get_max_connections()).map(|_| pool.acquire()));
+    wait::until("every slot", PATIENCE, all_slots).await.unwrap();
     running.stop().await.unwrap();
 }
 

@@ -44,7 +44,7 @@ pub(super) fn check<'a>(replicas: impl IntoIterator<Item = (&'a str, &'a StatusR
 
 fn of_full_pool(service: &str, detail: &str) -> Check {
     let remedy = "look for slow handlers or locks, or raise `connections` in mesh.toml (docs/operate.md)";
-    Check::warning(Finding::PoolFull, format!("pool of {service}"), format!("it is full; {detail}"), remedy)
+    Check::warning(Finding::PoolFull, format!("pool of {service}"), detail, remedy)
 }
 
 fn of_server(Server { services, most, open, unused }: Server<'_>) -> Check {

@@ -82,7 +82,7 @@ async fn a_subscriber_is_paused_rehearsed_resumed_and_rebuilt() {
     let mut blocker = database.pool().begin().await.unwrap();
     sqlx::raw_sql("lock table decline").execute(&mut *blocker).await.unwrap();
     decline(&nats, place(&running).await, None).await;
-    assert_eq!(until_printed(&caller, "doctor", "connections are in use: 1 for list-declines").await, 1);
+    assert_eq!(until_printed(&caller, "doctor", ": 1 for list-declines").await, 1);
     blocker.rollback().await.unwrap();
 
     // A rebuild tries to share a transaction once several events reach it together.

@@ -11,6 +11,7 @@ use crate::base::config::NatsTls;
 use crate::base::context::ServiceContext;
 use crate::nats::{Broker, BrokerOptions};
 use crate::outbox::relay::claim::{self, Range};
+use crate::postgres::relay_pool::RelayPool;
 use crate::postgres::schema;
 
 const EPOCH: i64 = 7;
@@ -40,7 +41,7 @@ async fn a_dead_row_blocks_its_key_even_if_the_database_reply_is_lost() {
 
     let (_, place) = database.url().split_once('@').unwrap();
     let proxy = Proxy::start(place.split('/').next().unwrap().parse().unwrap()).await.unwrap();
-    let pool = PgPool::connect(&proxy.through(database.url())).await.unwrap();
+    let pool = RelayPool::of(PgPool::connect(&proxy.through(database.url())).await.unwrap());
     // Nothing is published here.
     let nowhere = BrokerOptions { url: "nats://127.0.0.1:1".to_owned(), credentials: None, tls: NatsTls::default() };
     let broker = Broker::connect(nowhere, Arc::clone(&context)).await.unwrap();

@@ -2,7 +2,7 @@
 
 use sagamesh_testkit::{PostgresOptions, TestDatabase, wait};
 use sqlx::migrate::Migrator;
-use sqlx::{Executor, Postgres};
+use sqlx::{Executor, PgPool, Postgres};
 
 use super::*;
 use crate::postgres::schema;
@@ -17,7 +17,7 @@ async fn reader() -> (TestDatabase, Reader) {
 }
 
 fn reader_of(pool: &PgPool) -> Reader {
-    let mut reader = Reader::new(pool.clone(), &Links::default());
+    let mut reader = Reader::new(RelayPool::of(pool.clone()));
     reader.set_leases(&[Lease { bucket_group: 0, epoch: 1 }]);
     reader
 }
