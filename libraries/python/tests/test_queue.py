@@ -131,7 +131,9 @@ def test_a_request_whose_client_has_left_does_not_begin_and_one_that_has_begun_f
 
 
 @pytest.mark.parametrize("framework", ["none", "flask", "django"])
-def test_under_wsgi_the_socket_shows_that_a_client_has_left(open_shop: Open, framework: str) -> None:
+def test_under_wsgi_the_socket_shows_that_a_client_has_left(
+    open_shop: Open, framework: str, caplog: pytest.LogCaptureFixture
+) -> None:
     def status(name: str) -> int:
         environ: Any = {"gunicorn.socket": accepted, "HTTP_HOST": "127.0.0.1"}
         if framework == "django":
@@ -153,7 +155,7 @@ def test_under_wsgi_the_socket_shows_that_a_client_has_left(open_shop: Open, fra
         client.close()
         shop.holder.rollback()
         assert (held().status, queued.result(120), status("after")) == (204, 503, 503)
-    assert shop.runs == ["before", "held"]
+    assert (shop.runs, caplog.messages) == (["before", "held"], [])
 
 
 def test_the_wait_for_a_thread_of_a_wsgi_server_counts_as_time_in_the_queue() -> None:

@@ -111,6 +111,8 @@ class Invocation:
     is_queued: bool = True
     """A replay or a test is no client. It runs alone, and neither the queue nor a lock's limit refuses it."""
     committed: Tx[Any, Any] | None = None
+    is_refused: bool = False
+    """Whether the queue has refused it."""
     _is_committing: bool = False
     _may_be_done: bool = False
     """Whether a commit got no answer, and no later run has found the key free."""
@@ -378,6 +380,7 @@ class Invocation:
         if isinstance(error, Problem):
             return error
         if isinstance(error, Overloaded):
+            self.is_refused = True
             return OutcomeUnknown() if self._may_be_done else Problem(503, "the service has more work than it can do")
         if isinstance(error, BadKey):
             return Problem(422, str(error))
@@ -423,6 +426,8 @@ async def _to_its_end(work: Coroutine[Any, Any, Any], variables: Context | None)
         return await asyncio.shield(task)
     except asyncio.CancelledError:
         await asyncio.wait([task])
+        # Its error is logged as usual.
+        task.result()
         raise
 
 

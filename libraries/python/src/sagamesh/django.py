@@ -321,7 +321,12 @@ def _view(service: Registry[Any], operations: dict[str, Operation]) -> Any:
         if (operation.batch or 1) > 1:
             keep_alone(operation, "under Django's URLs, each request has its own thread and connection")
         host = replace(_HOST, client=client_of(request.META)) if isinstance(request, WSGIRequest) else _HOST
-        return _send(await Invocation(service, operation, parameters, _receive(request), host).respond())
+        invocation = Invocation(service, operation, parameters, _receive(request), host)
+        response = _send(await invocation.respond())
+        if invocation.is_refused:
+            # Django would log each refusal of an overload as an error, and mail it to the `ADMINS`.
+            vars(response)["_has_been_logged"] = True
+        return response
 
     return view
 
