@@ -47,6 +47,18 @@ pub(super) enum NextStep {
 }
 
 pub(super) async fn next(pull: &mut Pull, broker: &Broker, wants_more: bool) -> NextStep {
+    let is_open = matches!(pull, Pull::Open(_));
+    tokio::select! {
+        step = next_step(pull, broker, wants_more) => step,
+        // The back-off and the pending requests were for that server.
+        () = broker.server_given_up(), if !is_open => {
+            *pull = Pull::Closed { failures: 0, due: Instant::now() };
+            NextStep::BuildDue
+        }
+    }
+}
+
+async fn next_step(pull: &mut Pull, broker: &Broker, wants_more: bool) -> NextStep {
     match pull {
         Pull::Open(puller) => match puller.next(broker.events(), wants_more).await {
             Ok(Pulled::Message(message)) => NextStep::Message(message, puller.source(broker.events())),

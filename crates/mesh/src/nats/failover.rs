@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use async_nats::{Client, ReconnectToServer, Server, ServerAddr};
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
@@ -33,6 +33,7 @@ pub(super) struct Failover {
     /// The largest pool of servers that a client has had. A cut-off server tells its clients to forget the others.
     known: Mutex<Vec<ServerAddr>>,
     is_leaving: AtomicBool,
+    has_left: Notify,
     /// The position in the pool of the next server to try.
     next: AtomicUsize,
 }
@@ -41,7 +42,13 @@ impl Failover {
     pub(super) fn new(clock: &SharedClock) -> Self {
         // A random start spreads the clients of one server over the others.
         let next = AtomicUsize::new((clock.random() * f64::from(u16::MAX)) as usize);
-        Self { is_silent: watch::Sender::new(false), known: Mutex::default(), is_leaving: AtomicBool::new(false), next }
+        Self {
+            is_silent: watch::Sender::new(false),
+            known: Mutex::default(),
+            is_leaving: AtomicBool::new(false),
+            has_left: Notify::new(),
+            next,
+        }
     }
 
     /// Takes the servers in turn while one is being left. The client's own choice would prefer that server, because it accepts
@@ -84,6 +91,11 @@ impl Broker {
     /// Is true from ten seconds without an answer, connected or not, until the next answer.
     pub(crate) fn silence(&self) -> watch::Receiver<bool> {
         self.failover.is_silent.subscribe()
+    }
+
+    /// Waits until a server is next given up.
+    pub(crate) async fn server_given_up(&self) {
+        self.failover.has_left.notified().await;
     }
 
     /// Applies the rule until `soft` is cancelled.
@@ -137,6 +149,7 @@ impl Broker {
             }
         }
         self.failover.is_leaving.store(false, Ordering::Release);
+        self.failover.has_left.notify_waiters();
     }
 
     /// Makes the client close its connection and open another, with all known servers to choose from.

@@ -109,7 +109,8 @@ async fn an_invalid_advertised_address_does_not_prevent_connecting() {
     let cluster = NatsCluster::start(2, NatsOptions::new().advertise(":4222")).await.unwrap();
     let options = BrokerOptions { url: cluster.url(), credentials: None, tls: NatsTls::default() };
     let broker = broker(options).await;
-    let answers = || async { if broker.is_alive().await { Ok(()) } else { Err("no answer") } };
+    let Connection { client, api, .. } = broker.connection();
+    let answers = || async { if round_trip(&client, &api).await { Ok(()) } else { Err("no answer") } };
     wait::until("an answer", PATIENCE, answers).await.unwrap();
     // Failover to the other server still works.
     cluster.node(0).kill9().await;

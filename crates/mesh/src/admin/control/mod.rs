@@ -20,7 +20,7 @@ use async_nats::Client;
 use async_nats::service::endpoint::Endpoint as Requests;
 use async_nats::service::{Request, Service, ServiceExt, error};
 use bytes::Bytes;
-use futures_util::StreamExt;
+use futures_util::{FutureExt, StreamExt};
 pub(crate) use handler::Control;
 use protocol::act::APPLIES_AT_ONCE;
 use protocol::endpoint::Endpoint;
@@ -44,8 +44,19 @@ pub(crate) async fn run<S: DeadLetterStore>(control: Arc<Control<S>>, broker: Ar
                 soft.run_until_cancelled(pause).await;
             }
             () = broker.replaced(connection.generation) => {}
+            () = broker.server_given_up() => {}
             () = soft.cancelled() => {}
         }
+    }
+}
+
+/// Stops a service when dropped. Its task would otherwise keep its subscriptions, and with them the client.
+struct StopOnDrop(Option<Service>);
+
+impl Drop for StopOnDrop {
+    fn drop(&mut self) {
+        // Stopping neither waits nor fails.
+        self.0.take().and_then(|service| service.stop().now_or_never());
     }
 }
 
@@ -58,11 +69,9 @@ async fn serve<S: DeadLetterStore>(client: Client, control: Arc<Control<S>>) {
             return;
         }
     };
+    let _service = StopOnDrop(Some(service));
     let answering = endpoints.into_iter().map(|(endpoint, requests)| answer_all(endpoint, requests, &control, &client));
     futures_util::future::join_all(answering).await;
-    if let Err(error) = service.stop().await {
-        tracing::debug!(error, "the control endpoints could not be stopped; they end with the connection");
-    }
 }
 
 async fn subscribe<S: DeadLetterStore>(
@@ -77,11 +86,14 @@ async fn subscribe<S: DeadLetterStore>(
         .metadata(metadata.map(|(name, value)| (name.to_owned(), value)).into())
         .start(context.name, semantic(context.build))
         .await?;
+    // For a minute or more, a cluster still routes a share of a queue group's requests to a server that is cut off. So the
+    // replica's own group is a new one each time.
+    let own_group = context.clock.draw_id();
     let mut endpoints = Vec::new();
     for &endpoint in Endpoint::ALL {
         if control.mesh.is_some() || !endpoint.needs_outbox() {
             let builder = service.endpoint_builder().name(endpoint.service_api_name());
-            let builder = builder.queue_group(endpoint.queue_group(context.instance));
+            let builder = builder.queue_group(endpoint.queue_group(own_group));
             endpoints.push((endpoint, builder.add(endpoint.subject(context.name)).await?));
         }
     }

@@ -29,9 +29,10 @@ async fn until_count(pool: &PgPool, sql: &'static str, expected: i64) {
     wait::until(sql, PATIENCE, reached).await.unwrap();
 }
 
-/// Three servers, and the index of the one that leads the stream.
+/// Three servers that advertise each other to clients, and the index of the one that leads the stream.
 async fn cluster() -> (NatsCluster, usize) {
-    let cluster = NatsCluster::start(3, NatsOptions::new().default_sync().linked()).await.unwrap();
+    let options = NatsOptions::new().default_sync().linked().setting("cluster/no_advertise", false.into());
+    let cluster = NatsCluster::start(3, options).await.unwrap();
     let declared = sagamesh_testkit::scratch::dir("declared").unwrap();
     std::fs::write(declared.path().join("stream.json"), stream().to_string()).unwrap();
     std::fs::create_dir(declared.path().join("consumers")).unwrap();
@@ -63,11 +64,14 @@ async fn a_replica_leaves_a_server_that_is_cut_off_from_its_cluster() {
     .await
     .unwrap();
 
-    let client = cluster.node((leader + 1) % 3).admin().await.unwrap();
-    let status = client.request(format!("mesh.ctl.{SERVICE}.status"), "{}".into()).await.unwrap();
-    let status: Value = serde_json::from_slice(&status.payload).unwrap();
-    assert_eq!(status["ready"], true, "{status}");
-    assert!(status["checks"].to_string().contains("did not answer for 10 seconds through the NATS server"), "{status}");
+    // The other servers still know the subscriptions on the cut-off one, which must take no request.
+    for node in [1, 2].repeat(5) {
+        let client = cluster.node((leader + node) % 3).admin().await.unwrap();
+        let status = client.request(format!("mesh.ctl.{SERVICE}.status"), "{}".into()).await.unwrap();
+        let status: Value = serde_json::from_slice(&status.payload).unwrap();
+        assert_eq!(status["ready"], true, "{status}");
+        assert!(status["checks"].to_string().contains("did not answer for 10 seconds through the NATS"), "{status}");
+    }
     assert!(metrics(&running).await.contains("broker_unanswered_total"));
     running.stop().await.unwrap();
 }
