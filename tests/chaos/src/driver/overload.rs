@@ -22,21 +22,21 @@ const INVENTORY: shop::Service = shop::Service::Inventory;
 /// The name of the lock that both faults hold, because they use the same rows.
 const ROWS: &str = "spare stock";
 /// So many SKUs that concurrent requests rarely wait for the same row.
-const SKUS: i64 = 256;
+const SKUS: i64 = 64;
 /// Makes each restock wait a second in the database, so that the capacity does not depend on the processor.
 const SLOW_DOWN: &str = "
     create function slow_restock() returns trigger language plpgsql as $$ begin perform pg_sleep(1); return new; end $$;
     create trigger slow_restock before update on stock for each row when (new.sku like 'spare-%')
     execute function slow_restock()";
 const SPEED_UP: &str = "drop function slow_restock cascade";
-/// The slow restocks per second that two replicas can answer. Requests get 14 of each one's 16 connections.
-const CAPACITY: f64 = 2.0 * 14.0;
+/// The slow restocks per second that two replicas can answer. Requests get four of each one's five connections.
+const CAPACITY: f64 = 2.0 * 4.0;
 const LOCKED_SKU: &str = "spare-0";
 const LOCK: &str = "begin; select from stock where sku = 'spare-0' for update";
-/// The clients per second that ask for the locked row. Without a lock timeout, they take every connection in two seconds.
-const LOCKED_RATE: f64 = 20.0;
+/// The clients per second that ask for the locked row. Without a lock timeout, they take every connection within three seconds.
+const LOCKED_RATE: f64 = 4.0;
 /// The clients per second that show whether the service has recovered.
-const PROBE_RATE: f64 = 5.0;
+const PROBE_RATE: f64 = 2.0;
 /// Five seconds to recover, and the time that the probing clients need to show it.
 const ANSWERS_WITHIN: Duration =
     Duration::from_secs(5 + open_loop::STEADY_SECONDS as u64).saturating_add(open_loop::TIMEOUT);

@@ -112,11 +112,8 @@ async fn within<T>(limit: Duration, work: impl Future<Output = Result<T>>) -> Re
 }
 
 async fn start(bench: &Bench, schedule: &Schedule, outcome: &mut Outcome) -> Result<()> {
-    let mut builder = topology::builder(bench, schedule);
-    if let Some(project) = bench.projects.of(schedule.application).await.context("make the project")? {
-        builder = builder.on_library(project);
-    }
-    let shop = builder.start().await.context("start the shop")?;
+    let library = bench.projects.of(schedule.application).await.context("make the project")?;
+    let shop = topology::builder(bench, schedule, library.cloned()).start().await.context("start the shop")?;
     let postgres = shop.servers().postgres(Service::Orders)?.version();
     outcome.servers = format!("nats-server {}, PostgreSQL {postgres}", shop.nats().version());
     if let Some((service, sql)) = bench.sabotage {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use acceptance::shop::{Shop, ShopBuilder};
+use acceptance::shop::{LibraryProject, Shop, ShopBuilder};
 use sagamesh_testkit::{NatsOptions, PostgresOptions};
 
 use super::run::Bench;
@@ -16,8 +16,8 @@ const DISK_BYTES: u64 = 128 << 20;
 /// The size of PostgreSQL's disk in a run that fills it: enough for the databases, the WAL and a new server's files.
 const DATABASE_DISK_BYTES: u64 = 256 << 20;
 
-/// Configures the shop for a schedule.
-pub(super) fn builder(bench: &Bench, schedule: &Schedule) -> ShopBuilder {
+/// Configures the shop for a schedule. Without `library`, it is the shop in Rust.
+pub(super) fn builder(bench: &Bench, schedule: &Schedule, mut library: Option<LibraryProject>) -> ShopBuilder {
     let mut nats = NatsOptions::new();
     let mut postgres = PostgresOptions::new();
     if let Some(version) = &bench.versions.nats {
@@ -47,6 +47,15 @@ pub(super) fn builder(bench: &Bench, schedule: &Schedule) -> ShopBuilder {
     let mut builder = Shop::builder(bench.bed, format!("chaos-{}", schedule.seed)).nats(nats).postgres(postgres);
     if has(|fault| matches!(fault, Fault::DatabaseDiskSlow { .. } | Fault::DatabaseFlushesFail { .. })) {
         builder = builder.durable();
+    }
+    if has(Fault::fills_a_pool) {
+        builder = builder.small_pools();
+        if let Some(library) = &mut library {
+            library.environment.push(("SAGAMESH_POOL_SIZE".to_owned(), "5".to_owned()));
+        }
+    }
+    if let Some(library) = &library {
+        builder = builder.on_library(library);
     }
     if !bench.key_order {
         builder = builder.without_key_order();

@@ -201,6 +201,11 @@ impl Fault {
         matches!(self, Fault::Overload { .. } | Fault::RowLocked { .. } | Fault::RoutesLost { .. })
     }
 
+    /// Whether the fault fills a pool with requests. The shop then has pools of five connections, so that few clients are enough.
+    pub(crate) fn fills_a_pool(&self) -> bool {
+        matches!(self, Fault::Overload { .. } | Fault::RowLocked { .. })
+    }
+
     /// Whether services must commit a key's events in the order that the stream has at the end. A republished event gets a new
     /// place in the stream, and a dead letter holds back its own subscriber only.
     pub(crate) fn keeps_order(&self) -> bool {
