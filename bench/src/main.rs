@@ -1,6 +1,6 @@
 //! The benchmarks. Each prints its medians with their ranges.
 //!
-//! The published figures are those of `sagas` and `latency` with their defaults.
+//! The published figures are those of `sagas`, `latency` and `overload` with their defaults.
 
 mod aged_flows;
 mod cargo;
@@ -28,6 +28,7 @@ use crate::sagas::aged::Aged;
 use crate::sagas::curve::Curves;
 use crate::sagas::idle::{self, Idle};
 use crate::sagas::latency::Latency;
+use crate::sagas::overload::{self, Overload};
 
 /// Chooses between the pinned servers and those on the `PATH`.
 const SERVERS: &str = "TESTKIT_SERVERS";
@@ -42,9 +43,9 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 struct Arguments {
     #[command(subcommand)]
     what: Benchmark,
-    /// Measured runs
-    #[arg(long, global = true, default_value = "5")]
-    runs: NonZeroUsize,
+    /// Measured runs [default: 1 of overload, 5 of the others]
+    #[arg(long, global = true)]
+    runs: Option<NonZeroUsize>,
     /// Also write the results to this JSON file, replacing earlier results of the same benchmarks
     #[arg(long, global = true)]
     json: Option<PathBuf>,
@@ -58,12 +59,17 @@ enum Benchmark {
     Latency(Latency),
     /// The first saga after an idle minute against the usual latency, in each language
     Idle(Idle),
+    /// The answered rate against the offered rate, from half to eight times a service's capacity, in each language
+    Overload(Overload),
     /// One system of `sagas`, `latency` or `aged`, inside its network namespace
     #[command(hide = true)]
     Trial(sagas::job::Child),
     /// The systems of `idle`, inside their network namespace
     #[command(hide = true)]
     Pauses(sagas::job::Child),
+    /// One system of `overload`, inside its network namespace
+    #[command(hide = true)]
+    OpenLoop(sagas::job::Child),
     /// The most that one stream stores and delivers, on one server and on three
     Stream(stream::Size),
     /// `explore --races` in a new project of each language, after its build
@@ -72,7 +78,7 @@ enum Benchmark {
     Aged(Aged),
     /// `flows stuck` and `flows show` after 400 days, against a tenth of that history
     AgedFlows(aged_flows::Size),
-    /// Write the picture and the tables of README.md and docs/internals/benchmarks.md from docs/internals/results.json
+    /// Write the pictures and the tables of README.md and docs/internals/benchmarks.md from docs/internals/results.json
     Page,
 }
 
@@ -99,15 +105,18 @@ async fn main() -> anyhow::Result<ExitCode> {
 
 async fn run() -> anyhow::Result<()> {
     let Arguments { what, runs, json } = Arguments::parse();
-    let runs = runs.get();
+    let default_runs = if matches!(what, Benchmark::Overload(_)) { 1 } else { 5 };
+    let runs = runs.map_or(default_runs, NonZeroUsize::get);
     let mut report = Report::new(json);
     match what {
         Benchmark::Page => return page::write(),
         Benchmark::Trial(child) => return sagas::trial::run_child(&child).await,
         Benchmark::Pauses(child) => return idle::run_child(&child).await,
+        Benchmark::OpenLoop(child) => return overload::run_child(&child).await,
         Benchmark::Sagas(curves) => curves.measure(&mut report, runs).await?,
         Benchmark::Latency(latency) => latency.measure(&mut report, runs).await?,
         Benchmark::Idle(idle) => idle.measure(&mut report, runs).await?,
+        Benchmark::Overload(overload) => overload.measure(&mut report, runs).await?,
         Benchmark::Stream(size) => stream::measure(&mut report, runs, size).await?,
         Benchmark::ExploreTemplates => explore::templates(&mut report, runs)?,
         Benchmark::Aged(aged) => aged.measure(&mut report, runs).await?,

@@ -1,5 +1,6 @@
-//! Generates the picture and the tables of `README.md` and `docs/internals/benchmarks.md` from the results file.
+//! Generates the pictures and the tables of `README.md` and `docs/internals/benchmarks.md` from the results file.
 
+mod overload;
 mod picture;
 mod tables;
 
@@ -20,11 +21,12 @@ pub(crate) fn write() -> anyhow::Result<()> {
 }
 
 /// The path of each file, and the text that it should have.
-fn pages() -> anyhow::Result<[(PathBuf, String); 3]> {
+fn pages() -> anyhow::Result<[(PathBuf, String); 4]> {
     let checkout = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
     let Results { benchmarks } = Results::read(&checkout.join("docs/internals/results.json"))?;
     let sagas = benchmarks.get("Sagas").context("the results have no sagas")?;
     let latency = benchmarks.get("Latency").context("the results have no latency")?;
+    let overload = benchmarks.get("Overload").context("the results have no overload")?;
     let page = |file: &str, parts: &[(&str, String)]| {
         let path = checkout.join(file);
         let mut text = std::fs::read_to_string(&path).with_context(|| format!("cannot read {file}"))?;
@@ -33,11 +35,16 @@ fn pages() -> anyhow::Result<[(PathBuf, String); 3]> {
         }
         anyhow::Ok((path, text))
     };
-    let figures = [("sagas", tables::curves(sagas)), ("latency", tables::all_figures(latency))];
+    let figures = [
+        ("sagas", tables::curves(sagas)),
+        ("latency", tables::all_figures(latency)),
+        ("overload", tables::all_figures(overload)),
+    ];
     Ok([
         page("README.md", &[("sagas", tables::headlines(sagas))])?,
         page("docs/internals/benchmarks.md", &figures)?,
         (checkout.join("docs/images/sagas.svg"), picture::draw(sagas)),
+        (checkout.join("docs/images/overload.svg"), overload::draw(overload)),
     ])
 }
 

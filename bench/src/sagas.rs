@@ -34,6 +34,7 @@ mod libraries;
 mod load;
 mod namespace;
 mod orchestrator;
+pub(crate) mod overload;
 mod packages;
 mod phase;
 mod statements;

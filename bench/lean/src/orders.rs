@@ -51,6 +51,18 @@ impl Operation for Place {
     }
 }
 
+#[derive(Clone, Deserialize)]
+struct Pause {
+    seconds: f64,
+}
+
+/// The operation of `bench overload`.
+#[operation("wait")]
+async fn wait(tx: &mut Tx, pause: Pause) -> Result<Reply, Problem> {
+    sqlx::query("select pg_sleep($1)").bind(pause.seconds).execute(&mut *tx).await?;
+    Ok(Reply::no_content())
+}
+
 #[subscriber("confirm", publishes![])]
 async fn confirm(tx: &mut Tx, event: StockReserved) -> Result<Handled, Failure> {
     if *DEFERS {
@@ -64,5 +76,6 @@ async fn confirm(tx: &mut Tx, event: StockReserved) -> Result<Handled, Failure> 
 pub(crate) fn service() -> Service {
     Service::new("orders", env!("CARGO_PKG_VERSION"), sqlx::migrate!("migrations/orders"))
         .post("/orders", Place)
+        .post("/orders/wait", Wait)
         .subscribe(Confirm)
 }

@@ -41,6 +41,16 @@ def place(tx: Tx[ev.OrderPlaced], order: NewOrder) -> Reply:
     return Reply.accepted(placed)
 
 
+class Pause(BaseModel):
+    seconds: float
+
+
+@service.operation("POST /orders/wait")
+def wait(tx: Tx, pause: Pause) -> None:
+    """The operation of `bench overload`."""
+    tx.db.execute("select pg_sleep(%s)", [pause.seconds])
+
+
 def confirm(tx: Tx, order: ev.StockReserved) -> None:
     CONFIRM(tx.db, [order.order_id])
 

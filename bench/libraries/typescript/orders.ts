@@ -25,6 +25,11 @@ service.operation("POST /orders", NewOrder, placing, async (tx, { customer_id, c
   return Reply.accepted(placed);
 });
 
+// The operation of `bench overload`.
+service.operation("POST /orders/wait", z.object({ seconds: z.number() }), {}, async (tx, { seconds }) => {
+  await tx.db.query("select pg_sleep($1)", [seconds]);
+});
+
 if (HAS_STEPS) {
   const State = z.object({ paid: z.boolean().default(false), reserved: z.boolean().default(false) });
   service

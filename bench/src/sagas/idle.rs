@@ -55,7 +55,8 @@ impl Idle {
         report.section(&format!("Idle: one saga after {} s without a request", self.seconds));
         let length = Duration::from_secs(self.seconds.into());
         let timeout = (length + SLACK) * u32::try_from(runs)?;
-        let measured: Vec<Latencies> = job::run_isolated("pauses", &Pauses { count: runs, length }, timeout).await?;
+        let measured: Vec<Latencies> =
+            job::run_isolated("pauses", &Pauses { count: runs, length }, &[], timeout).await?;
         for (system, Latencies { usual, after_pauses }) in SYSTEMS.into_iter().zip(measured) {
             let name = system.name();
             let usual = Series::of(format!("{name}: p50 at {STEADY_RATE}/s, ms"), vec![usual; runs]);

@@ -19,15 +19,19 @@ pub(crate) struct Child {
     outcome: PathBuf,
 }
 
-/// `command` is the hidden subcommand that runs this kind of job.
+/// `command` is the hidden subcommand that runs this kind of job. The services inherit `environment`.
 pub(super) async fn run_isolated<T: DeserializeOwned>(
     command: &str,
     job: &impl Serialize,
+    environment: &[(&str, &str)],
     timeout: Duration,
 ) -> anyhow::Result<T> {
     let folder = sagamesh_testkit::scratch::dir("job")?;
     let file = folder.path().join("outcome.json");
-    let program = namespace::isolated(command, &std::env::current_exe()?)?;
+    let mut program = namespace::isolated(command, &std::env::current_exe()?)?;
+    for (name, value) in environment {
+        program = program.env(name, value);
+    }
     let child = ChildProcess::spawn(program.arg(command).arg(serde_json::to_string(job)?).arg(&file))?;
     let status = child.wait_exit(timeout).await?;
     ensure!(status.success(), "the measurement ended with {status}:\n{}", child.log_tail(80));

@@ -52,7 +52,7 @@ impl Trial {
         let begun = Instant::now();
         let load: f64 = self.steps.iter().chain([&self.warm_up]).map(|step| step.seconds).sum();
         let timeout = Duration::from_secs_f64(load) + if self.age.is_some() { AGED_SLACK } else { SLACK };
-        let outcome: Outcome = job::run_isolated("trial", self, timeout).await?;
+        let outcome: Outcome = job::run_isolated("trial", self, &[], timeout).await?;
         for (step, phase) in self.steps.iter().zip(&outcome.phases) {
             eprintln!("  {}: {phase}", step.pace);
             phase.statements.iter().for_each(|table| println!("{table}"));
