@@ -153,8 +153,10 @@ impl Connections {
         is_slow && state.room(free_workers) != Room::All
     }
 
-    pub(crate) fn in_use(&self) -> usize {
-        self.state().in_use()
+    /// How many more connections requests can take from the pool, without waiting and within their share.
+    pub(crate) fn left_for_requests(&self, PoolUse { used, most }: PoolUse) -> usize {
+        let used_by_others = used.saturating_sub(self.state().in_use());
+        share_of(most).saturating_sub(used_by_others).min(most.saturating_sub(used))
     }
 
     /// Each subscriber that holds connections, with their number.
@@ -268,6 +270,15 @@ mod tests {
             drop(held);
             assert_eq!(connections.holders(), []);
         }
+    }
+
+    #[tokio::test]
+    async fn deliveries_that_wait_for_the_pool_leave_requests_no_room() {
+        let connections = of_library(16, 1);
+        let left = |used| connections.left_for_requests(PoolUse { used, most: 16 });
+        assert_eq!([0, 13, 14].map(left), [14, 1, 0]);
+        let _held = take_all(&connections, "a");
+        assert_eq!([14, 16].map(left), [2, 0]);
     }
 
     #[tokio::test]

@@ -28,6 +28,10 @@ const OVERLOADED_WAIT_MAX: Duration = Duration::from_millis(250);
 /// How often the pool is checked while requests wait. It does not announce a returned connection.
 const POLL_EVERY: Duration = Duration::from_millis(10);
 
+/// How long the pool counts as busy after it had no connection to spare. A returned connection looks free for a moment, even if
+/// others are waiting for it.
+const BUSY_FOR: Duration = Duration::from_millis(50);
+
 const WARN_EVERY: Duration = Duration::from_secs(60);
 
 /// The queue of one pool. Clones share it.
@@ -39,8 +43,8 @@ struct Shared {
     /// The most connections that requests hold.
     share: usize,
     wait_max: Duration,
-    /// Counts the connections that have left the pool, except for those of deliveries.
-    in_use: Box<dyn Fn() -> usize + Send + Sync>,
+    /// Counts the connections that requests could take from the pool now.
+    spare: Box<dyn Fn() -> usize + Send + Sync>,
     /// Changes only while `state` is locked.
     is_overloaded: watch::Sender<bool>,
     /// Held by the one waiting request that polls the pool.
@@ -57,7 +61,10 @@ struct State {
     /// The requests that wait for a slot, by their position and their number.
     asking: BTreeMap<(u64, u64), (Work, oneshot::Sender<Slot>)>,
     transactions: usize,
-    reads: usize,
+    /// The numbers of the reads that have a slot.
+    reads: BTreeSet<u64>,
+    /// When the pool last had no connection to spare.
+    busy_at: Option<Instant>,
     warned_at: Option<Instant>,
 }
 
@@ -66,7 +73,7 @@ struct State {
 pub(crate) enum Work {
     /// It holds one connection throughout.
     Transaction,
-    /// It uses the pool as it likes, and perhaps not at all. So it counts only while the pool is busy.
+    /// It uses the pool as it likes, and perhaps not at all. So it keeps its slot only while the pool is busy.
     Read,
 }
 
@@ -87,6 +94,7 @@ pub(crate) struct Ticket {
 pub(crate) struct Slot {
     queue: RequestQueue,
     work: Work,
+    number: u64,
 }
 
 /// Withdraws a request for a slot when it is dropped.
@@ -97,16 +105,16 @@ struct Asking<'a> {
 
 impl RequestQueue {
     /// Creates the queue for a pool of `size` connections.
-    pub(crate) fn new(size: usize, in_use: impl Fn() -> usize + Send + Sync + 'static) -> Self {
-        Self::with_wait_max(size, patience::limit(WAIT_MAX), in_use)
+    pub(crate) fn new(size: usize, spare: impl Fn() -> usize + Send + Sync + 'static) -> Self {
+        Self::with_wait_max(size, patience::limit(WAIT_MAX), spare)
     }
 
-    fn with_wait_max(size: usize, wait_max: Duration, in_use: impl Fn() -> usize + Send + Sync + 'static) -> Self {
+    fn with_wait_max(size: usize, wait_max: Duration, spare: impl Fn() -> usize + Send + Sync + 'static) -> Self {
         Self(Arc::new(Shared {
             state: Mutex::default(),
             share: share_of(size),
             wait_max,
-            in_use: Box::new(in_use),
+            spare: Box::new(spare),
             is_overloaded: watch::Sender::default(),
             polling: tokio::sync::Mutex::default(),
         }))
@@ -144,11 +152,14 @@ impl RequestQueue {
     fn dispatch(&self) {
         let mut granted = Vec::new();
         let mut state = self.state();
-        while !state.asking.is_empty() && self.has_room(&state, granted.len()) {
+        while !state.asking.is_empty() && self.make_room(&mut state, granted.len()) {
             let next = if self.is_overloaded() { state.asking.pop_last() } else { state.asking.pop_first() };
-            let Some((_, (work, sender))) = next else { break };
-            *state.running(work) += 1;
-            granted.push((sender, Slot { queue: self.clone(), work }));
+            let Some(((_, number), (work, sender))) = next else { break };
+            match work {
+                Work::Transaction => state.transactions += 1,
+                Work::Read => _ = state.reads.insert(number),
+            }
+            granted.push((sender, Slot { queue: self.clone(), work, number }));
         }
         // A slot that nobody receives frees itself, which takes the lock.
         drop(state);
@@ -157,10 +168,18 @@ impl RequestQueue {
         }
     }
 
-    /// Whether one more request may begin, after `granted` others that have not reached the pool yet.
-    fn has_room(&self, state: &State, granted: usize) -> bool {
-        let Shared { share, in_use, .. } = &*self.0;
-        state.transactions + state.reads < *share || (state.transactions < *share && in_use() + granted < *share)
+    /// Whether one more request may begin, after `granted` others that have not reached the pool yet. If the pool has a connection
+    /// to spare although every slot is taken, some read does not use its slot, so the oldest read loses it.
+    fn make_room(&self, state: &mut State, granted: usize) -> bool {
+        if state.transactions + state.reads.len() < self.0.share {
+            return true;
+        }
+        let spare = (self.0.spare)();
+        if spare == 0 {
+            state.busy_at = Some(Instant::now());
+        }
+        let is_busy = granted >= spare || state.busy_at.is_some_and(|at| at.elapsed() < BUSY_FOR);
+        !is_busy && state.reads.pop_first().is_some()
     }
 
     async fn poll(&self) -> Infallible {
@@ -181,15 +200,6 @@ impl RequestQueue {
 
     fn state(&self) -> MutexGuard<'_, State> {
         self.0.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-impl State {
-    fn running(&mut self, work: Work) -> &mut usize {
-        match work {
-            Work::Transaction => &mut self.transactions,
-            Work::Read => &mut self.reads,
-        }
     }
 }
 
@@ -252,7 +262,10 @@ impl Drop for Ticket {
 
 impl Drop for Slot {
     fn drop(&mut self) {
-        *self.queue.state().running(self.work) -= 1;
+        match self.work {
+            Work::Transaction => self.queue.state().transactions -= 1,
+            Work::Read => _ = self.queue.state().reads.remove(&self.number),
+        }
         self.queue.dispatch();
     }
 }

@@ -42,7 +42,7 @@ impl Mesh {
         let database = Database { worker: Worker::Requests, ..database.into() };
         let (pool, deliveries) = (database.pool().clone(), context.connections.clone());
         let size = PoolUse::of(&pool).most;
-        let queue = RequestQueue::new(size, move || PoolUse::of(&pool).used.saturating_sub(deliveries.in_use()));
+        let queue = RequestQueue::new(size, move || deliveries.left_for_requests(PoolUse::of(&pool)));
         Self { database, queue, context, lifecycle, records_requests: false }
     }
 

@@ -21,7 +21,7 @@ pub(crate) async fn watch(connections: Connections, own: PgPool, program: Option
     let mut in_row: u32 = 0;
     loop {
         tokio::time::sleep(LOOK_EVERY).await;
-        let pool = program.as_ref().map_or_else(|| Some(use_of(&own)), |program| program.pool());
+        let pool = program.as_ref().map_or_else(|| Some(PoolUse::of(&own)), |program| program.pool());
         let shortage = pool.and_then(|pool| shortage(pool, &connections));
         in_row = if shortage.is_some() { in_row.saturating_add(1) } else { 0 };
         let full = shortage.filter(|_| in_row >= FULL_FROM);
@@ -32,11 +32,6 @@ pub(crate) async fn watch(connections: Connections, own: PgPool, program: Option
         }
         connections.set_full(full);
     }
-}
-
-fn use_of(pool: &PgPool) -> PoolUse {
-    let used = (pool.size() as usize).saturating_sub(pool.num_idle());
-    PoolUse { used, most: pool.options().get_max_connections() as usize }
 }
 
 /// Describes what has run out: the whole pool, or the part that deliveries may take.

@@ -116,17 +116,17 @@ async fn requests_hold_only_their_share_of_the_pool() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn reads_count_only_while_the_pool_is_busy() {
-    static IN_USE: AtomicUsize = AtomicUsize::new(0);
-    let queue = RequestQueue::new(8, || IN_USE.load(Ordering::Relaxed));
+async fn reads_keep_their_slots_only_while_the_pool_is_busy() {
+    static SPARE: AtomicUsize = AtomicUsize::new(7);
+    let queue = RequestQueue::new(8, || SPARE.load(Ordering::Relaxed));
     let long_polls = take_all(&queue, Work::Read, 100);
     assert_eq!((long_polls.len(), take_all(&queue, Work::Transaction, 100).len()), (100, 7));
 
-    IN_USE.store(7, Ordering::Relaxed);
-    let mut read = Box::pin(queue.admit(Work::Read, pending()));
-    assert!((&mut read).now_or_never().is_none());
-    IN_USE.store(6, Ordering::Relaxed);
+    SPARE.store(0, Ordering::Relaxed);
+    let reads = take_all(&queue, Work::Read, 100);
+    assert_eq!(reads.len(), 7, "the long polls no longer count");
+    SPARE.store(1, Ordering::Relaxed);
     let since = Instant::now();
-    assert!(read.await.is_ok());
-    assert_eq!(since.elapsed(), POLL_EVERY);
+    assert!(queue.admit(Work::Read, pending()).await.is_ok());
+    assert_eq!(since.elapsed(), BUSY_FOR);
 }
