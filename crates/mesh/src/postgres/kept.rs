@@ -11,7 +11,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use sqlx::pool::PoolConnection;
-use sqlx::{Connection, PgConnection, PgPool, Postgres};
+use sqlx::{PgConnection, PgPool, Postgres};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 
@@ -32,14 +32,15 @@ const POOL_SHARE: u32 = 4;
 
 /// A connection that returns to its pool when it is dropped.
 pub(crate) trait Pooled: Send + Sized + 'static {
-    /// Returns an unused connection to its pool, after a round trip. If the connection is lost, this wait can be cancelled, unlike
-    /// the pool's own test.
+    /// Returns an unused connection to its pool, after a round trip that can be cancelled.
     fn give_back(self) -> impl Future<Output = sqlx::Result<()>> + Send;
 }
 
 impl Pooled for PoolConnection<Postgres> {
+    /// A drop would run the pool's test in a task that nothing can cancel, where a lost connection holds its slot for good.
     async fn give_back(mut self) -> sqlx::Result<()> {
-        self.ping().await
+        self.return_to_pool().await;
+        Ok(())
     }
 }
 
@@ -164,8 +165,9 @@ impl Keeper<PoolConnection<Postgres>> {
         };
         let _watch = place.as_ref().and_then(|place| place.backend).map(|backend| self.0.links.watch(backend));
         let result = work(&mut connection).await?;
-        if let Some(place) = place.filter(|place| self.may_keep(place)) {
-            self.keep(connection, place);
+        match place.filter(|place| self.may_keep(place)) {
+            Some(place) => self.keep(connection, place),
+            None => drop(tokio::spawn(self.0.links.bound(connection.give_back()))),
         }
         Ok(result)
     }
