@@ -64,7 +64,7 @@ pub(super) async fn answered(client: &Client, api: &Api) {
             }
         }
     }
-    std::future::pending().await
+    std::future::pending::<()>().await;
 }
 
 /// Whether a reply to `STREAM.INFO` is a refusal, or comes from a leader that is in touch with a majority of the replicas.

@@ -152,7 +152,7 @@ impl Source {
     /// Makes the process unready if the relay has stopped because the server is full.
     fn report(&self, error: sqlx::Error) -> sqlx::Error {
         if is_full(&error) {
-            self.readiness.relay_is_refused(format!("the database has no connection left for the relay: {error}"));
+            self.readiness.relay_is_refused(&format!("the database has no connection left for the relay: {error}"));
         }
         error
     }

@@ -176,9 +176,9 @@ impl Readiness {
     }
 
     /// Records that the relay cannot publish for lack of a database connection, which makes the process unready.
-    pub(crate) fn relay_is_refused(&self, reason: String) {
+    pub(crate) fn relay_is_refused(&self, reason: &str) {
         metrics::check(RELAY, false);
-        if self.lock().relay_refusal.replace((Instant::now(), reason.clone())).is_none() {
+        if self.lock().relay_refusal.replace((Instant::now(), reason.to_owned())).is_none() {
             tracing::warn!(check = RELAY, reason, "a readiness check fails");
         }
     }
