@@ -103,7 +103,7 @@ impl Claim {
             fingerprint: without_secrets(&FlowContext::new()),
             old_caller: serde_json::json!([context.iter().collect::<Vec<_>>(), name]).to_string(),
             old_fingerprints: [fingerprint(method, operation, path, body, context), without_secrets(context)],
-            reply_key: ReplyKey::derive(operation, &key.0, parts.uri.query().unwrap_or_default(), secrets),
+            reply_key: ReplyKey::new(operation, &key.0, parts.uri.query().unwrap_or_default(), secrets),
             caller: name,
             key,
         }

@@ -6,6 +6,7 @@
 //! Both libraries do the same. `libraries/secret-cases.json` tests all three.
 
 use std::num::NonZeroU32;
+use std::sync::OnceLock;
 
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use ring::error::Unspecified;
@@ -18,20 +19,23 @@ const GUESSABLE_BYTES: usize = 26;
 /// Slows down the guessing of such a secret by someone who has the database and the `Idempotency-Key`. It takes a few milliseconds.
 const SLOW_ROUNDS: NonZeroU32 = NonZeroU32::new(20_000).unwrap();
 
-/// The encryption key for the reply to one request.
-pub(super) struct ReplyKey([u8; 32]);
+/// The encryption key for the reply to one request. It is derived at its first use, so that refusing a request stays cheap.
+pub(super) struct ReplyKey {
+    operation: String,
+    password: String,
+    rounds: NonZeroU32,
+    derived: OnceLock<[u8; 32]>,
+}
 
 impl ReplyKey {
     /// `secrets` are those of the path and the body, each as its name and its JSON.
-    pub(super) fn derive(operation: &str, key: &str, query: &str, secrets: &[(String, String)]) -> Self {
+    pub(super) fn new(operation: &str, key: &str, query: &str, secrets: &[(String, String)]) -> Self {
         let mut lines: Vec<_> = secrets.iter().map(|(name, json)| format!("{name}={json}")).collect();
         lines.sort();
         let password = format!("{key}\n{query}\n{}", lines.join("\n"));
         let is_guessable = secrets.iter().any(|(_, json)| json.len() < GUESSABLE_BYTES);
         let rounds = if is_guessable { SLOW_ROUNDS } else { NonZeroU32::MIN };
-        let mut derived = [0; 32];
-        pbkdf2::derive(PBKDF2_HMAC_SHA256, rounds, operation.as_bytes(), password.as_bytes(), &mut derived);
-        Self(derived)
+        Self { operation: operation.to_owned(), password, rounds, derived: OnceLock::new() }
     }
 
     /// Returns the nonce, the ciphertext and the tag.
@@ -49,7 +53,13 @@ impl ReplyKey {
     }
 
     fn cipher(&self) -> Result<LessSafeKey, Unspecified> {
-        UnboundKey::new(&AES_256_GCM, &self.0).map(LessSafeKey::new)
+        let Self { operation, password, rounds, derived } = self;
+        let key = derived.get_or_init(|| {
+            let mut key = [0; 32];
+            pbkdf2::derive(PBKDF2_HMAC_SHA256, *rounds, operation.as_bytes(), password.as_bytes(), &mut key);
+            key
+        });
+        UnboundKey::new(&AES_256_GCM, key).map(LessSafeKey::new)
     }
 }
 
@@ -76,7 +86,7 @@ mod tests {
     #[test]
     fn only_the_same_request_decrypts_a_reply() {
         for case in shared_cases::read::<Case>("secret-cases.json", "encrypted") {
-            let key = ReplyKey::derive("pay", &case.key, &case.query, &case.secrets);
+            let key = ReplyKey::new("pay", &case.key, &case.query, &case.secrets);
             let mut encrypted = BASE64_STANDARD.decode(&case.encrypted).unwrap();
             let reply = key.decrypt(&mut encrypted).map(|json| serde_json::from_slice(json).unwrap());
             assert_eq!(reply, case.reply, "{}", case.name);
