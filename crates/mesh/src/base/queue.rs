@@ -81,7 +81,7 @@ pub(crate) enum Work {
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Overloaded;
 
-/// A request's place in the queue. If it is dropped before [`Ticket::begin`], the request has waited in vain.
+/// A request's place in the queue. If it is dropped before [`Ticket::redeem`], the request has waited in vain.
 #[derive(Debug)]
 pub(crate) struct Ticket {
     queue: RequestQueue,
@@ -127,7 +127,7 @@ impl RequestQueue {
             biased;
             () = departure => Err(Overloaded),
             slot = ticket.slot(work) => {
-                ticket.begin();
+                ticket.redeem();
                 Ok(slot)
             }
             () = ticket.expired() => Err(Overloaded),
@@ -240,7 +240,7 @@ impl Ticket {
     }
 
     /// Takes the request out of the queue, because it begins.
-    pub(crate) fn begin(&self) {
+    pub(crate) fn redeem(&self) {
         self.queue.remove(&mut self.queue.state(), self.number);
     }
 }

@@ -73,7 +73,7 @@ pub(super) async fn submit<O: Operation>(
     };
     if let Some((members, turn, _slot)) = group {
         for member in &members {
-            member.ticket.begin();
+            member.ticket.redeem();
         }
         let sample = |settled| Sample {
             handlers: members.iter().map(|member| member.call.handler_time.take()).collect(),

@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use super::errors::{database_error, is_outage};
 use super::outage::{self, Outages};
 use super::pooler;
-use super::relay_pool::{RelayPool, Source};
+use super::relay_pool::{RELAY_PLANS, RelayPool, Source};
 use super::schema::{self, Tables};
 use super::sentinel::{Examiner, Sentinel};
 use crate::base::backoff::Backoff;
@@ -51,24 +51,6 @@ const KEEPALIVES: [(&str, &str); 4] = [
     ("tcp_keepalives_interval", "3"),
     ("tcp_keepalives_count", "3"),
     ("tcp_user_timeout", "14000"),
-];
-
-/// Planner settings for the relay. Each of its statements has one right plan: primary key lookups of the named rows. The
-/// planner cannot know that, because its statistics describe an outbox that was empty or full a while ago, and it would scan
-/// and sort a whole backlog. So the alternatives are disabled, and each statement is planned once per connection: planning for
-/// one event takes twice as long as running.
-///
-/// If no other plan exists, the planner still uses a disabled one, at a cost high enough to trigger JIT compilation: 8 ms for a
-/// query of the locks. So JIT is off too.
-pub(crate) const RELAY_PLANS: [(&str, &str); 8] = [
-    ("plan_cache_mode", "force_generic_plan"),
-    ("enable_seqscan", "off"),
-    ("enable_bitmapscan", "off"),
-    ("enable_hashjoin", "off"),
-    ("enable_mergejoin", "off"),
-    ("enable_memoize", "off"),
-    ("enable_sort", "off"),
-    ("jit", "off"),
 ];
 
 /// The idle time after which a connection is tested before reuse. Skipping the test saves a round trip under load, and a server

@@ -14,7 +14,6 @@ use tokio::time::Instant;
 
 use super::errors::is_full;
 use super::outage;
-use super::pools::RELAY_PLANS;
 use super::sentinel::own_backend;
 use crate::base::config::{CONNECTIONS_RESERVED, DatabaseUrl};
 use crate::base::lifecycle::Readiness;
@@ -25,6 +24,24 @@ const LIFETIME: Duration = Duration::from_mins(30);
 
 /// The idle time after which a connection is tested before reuse.
 const TESTED_AFTER: Duration = Duration::from_secs(5);
+
+/// Planner settings for the relay. Each of its statements has one right plan: primary key lookups of the named rows. The
+/// planner cannot know that, because its statistics describe an outbox that was empty or full a while ago, and it would scan
+/// and sort a whole backlog. So the alternatives are disabled, and each statement is planned once per connection: planning for
+/// one event takes twice as long as running.
+///
+/// If no other plan exists, the planner still uses a disabled one, at a cost high enough to trigger JIT compilation: 8 ms for a
+/// query of the locks. So JIT is off too.
+pub(crate) const RELAY_PLANS: [(&str, &str); 8] = [
+    ("plan_cache_mode", "force_generic_plan"),
+    ("enable_seqscan", "off"),
+    ("enable_bitmapscan", "off"),
+    ("enable_hashjoin", "off"),
+    ("enable_mergejoin", "off"),
+    ("enable_memoize", "off"),
+    ("enable_sort", "off"),
+    ("jit", "off"),
+];
 
 /// Where the relay's connections come from.
 #[derive(Debug)]

@@ -8,7 +8,7 @@ use uuid::Uuid;
 
 use super::*;
 use crate::outbox::relay::settle::{Acknowledged, StreamIdentity, move_sent, stayed};
-use crate::postgres::pools::RELAY_PLANS;
+use crate::postgres::relay_pool::RELAY_PLANS;
 use crate::postgres::schema;
 
 async fn relay_pool(database: &TestDatabase) -> PgPool {
