@@ -85,7 +85,7 @@ const REMEDIES: [&str; 5] =
     ["; run `", ": raise it", ": give the service one", ": lower the timeout", "; give its user"];
 
 /// Messages that are not in an `#[error]` attribute.
-const LINES: [(&str, &str); 8] = [
+const LINES: [(&str, &str); 13] = [
     ("crates/client/src/services/asked.rs", "no answer from …"),
     ("crates/mesh/src/nats/events.rs", "the NATS server refused an operation"),
     (
@@ -97,6 +97,14 @@ const LINES: [(&str, &str); 8] = [
     ("crates/mesh/src/runtime/startup.rs", "`…` ended unexpectedly"),
     ("crates/mesh/src/postgres/pools.rs", "reach the database …"),
     ("crates/mesh/src/postgres/schema/mod.rs", "the schema is newer than this build"),
+    ("crates/mesh/src/nats/failover.rs", "…; giving up this NATS server"),
+    ("crates/mesh/src/maintenance/upkeep.rs", "JetStream does not answer through the NATS server …"),
+    ("crates/mesh/src/outbox/relay/keeper.rs", "JetStream does not answer, so the relay stops renewing its leases"),
+    (
+        "crates/mesh/src/postgres/relay_pool.rs",
+        "the database has no connection left, so the relay takes one from the work pool",
+    ),
+    ("crates/mesh/src/postgres/relay_pool.rs", "the database has no connection left for the relay: …"),
 ];
 
 #[test]

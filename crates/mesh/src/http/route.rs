@@ -19,7 +19,7 @@ use super::record::Record;
 use super::secrets::{Input, Redacted};
 use super::shared::{self, Member};
 use super::wait::{self, Wait, Waiters};
-use super::{Path, Problem, RequestHead, Rerun, body, transaction};
+use super::{Path, Problem, RequestHead, Rerun, body, grouping, transaction};
 use crate::Mesh;
 use crate::base::gathering::Gathering;
 use crate::base::queue::Overloaded;
@@ -111,7 +111,7 @@ async fn accept<O: Operation>(
     let settle = async move {
         let (route, mesh) = owned;
         if O::SHARES_TRANSACTIONS && !mesh.context().runs_alone.contains(O::NAME) {
-            shared::submit(&*route.operation, &route.gathering, &mesh, call, &departure).await
+            grouping::submit(&*route.operation, &route.gathering, &mesh, call, &departure).await
         } else {
             transaction::submit(&*route.operation, &mesh, &call, &departure).await
         }

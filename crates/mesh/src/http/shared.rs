@@ -6,21 +6,15 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use axum::response::Response;
-use futures_util::FutureExt;
 use tokio::sync::oneshot;
-use tokio::sync::oneshot::error::RecvError;
-use tokio_util::sync::CancellationToken;
 use tracing::{Instrument, Span};
 
 use super::call::{Call, undo};
 use super::idempotency::{self, Completed, KeyState, NewKey};
 use super::operation::Operation;
 use super::reply::Rendered;
-use super::{Problem, record, transaction};
-use crate::base::gathering::Gathering;
-use crate::base::queue::{Overloaded, Ticket, Work};
-use crate::base::sharing::Sample;
+use super::{Problem, record};
+use crate::base::queue::Ticket;
 use crate::base::{failpoints, metrics};
 use crate::handler::tx::Origin;
 use crate::postgres::errors::is_outage;
@@ -32,17 +26,17 @@ pub(super) const GROUP_MAX: usize = 128;
 
 /// A request in a group.
 pub(super) struct Member<O: Operation> {
-    call: Arc<Call<O>>,
-    ticket: Arc<Ticket>,
-    span: Span,
-    ended: oneshot::Sender<MemberEnd>,
+    pub(super) call: Arc<Call<O>>,
+    pub(super) ticket: Arc<Ticket>,
+    pub(super) span: Span,
+    pub(super) ended: oneshot::Sender<MemberEnd>,
 }
 
 /// What a request's operation has returned.
 type Outcome = Result<Rendered, Problem>;
 
 /// How a shared transaction ended for one request.
-enum MemberEnd {
+pub(super) enum MemberEnd {
     Done(Outcome),
     /// The request must be rerun alone.
     RunAlone,
@@ -50,73 +44,8 @@ enum MemberEnd {
     InDoubt,
 }
 
-/// Waits in the queue, and runs the request with others that wait too. `departure` is cancelled when its client has left.
-pub(super) async fn submit<O: Operation>(
-    operation: &O,
-    gathering: &Gathering<Member<O>>,
-    mesh: &Mesh,
-    call: Call<O>,
-    departure: &CancellationToken,
-) -> Result<Response, Problem> {
-    let call = Arc::new(call);
-    let ticket = Arc::new(mesh.queue.enter());
-    let (ended, mut outcome) = oneshot::channel();
-    let member = Member { call: Arc::clone(&call), ticket: Arc::clone(&ticket), span: Span::current(), ended };
-    let place = gathering.enter(member);
-    let group = tokio::select! {
-        biased;
-        // The newest members may be taken, and even answered, long before their turn to lead.
-        ended = &mut outcome => return finish(operation, mesh, &call, ended, departure).await,
-        () = departure.cancelled() => None,
-        group = place.lead(|| ticket.slot(Work::Transaction), || mesh.queue.is_overloaded()) => group,
-        () = ticket.expired() => None,
-    };
-    if let Some((members, turn, _slot)) = group {
-        for member in &members {
-            member.ticket.redeem();
-        }
-        let sample = |settled| Sample {
-            handlers: members.iter().map(|member| member.call.handler_time.take()).collect(),
-            settled,
-        };
-        if members.len() == 1 {
-            return transaction::settle(operation, mesh, &call).await.inspect(|_| turn.end_with(sample(1)));
-        }
-        let running = run(operation, mesh, &members).map(Ok::<_, sqlx::Error>);
-        if let Ok(ends) = mesh.context().links.bound(running).await {
-            turn.end_with(sample(ends.iter().filter(|ended| matches!(ended, MemberEnd::Done(_))).count()));
-            for (member, ended) in members.into_iter().zip(ends) {
-                // Members wait in tasks that only the end of the process cancels.
-                let _ = member.ended.send(ended);
-            }
-        }
-    } else if place.withdraw() {
-        return Err(Overloaded.into());
-    }
-    finish(operation, mesh, &call, outcome.await, departure).await
-}
-
-/// Answers a request whose group has ended.
-async fn finish<O: Operation>(
-    operation: &O,
-    mesh: &Mesh,
-    call: &Call<O>,
-    ended: Result<MemberEnd, RecvError>,
-    departure: &CancellationToken,
-) -> Result<Response, Problem> {
-    // No outcome arrives if the leader's connection was abandoned.
-    match ended.unwrap_or(MemberEnd::InDoubt) {
-        MemberEnd::Done(outcome) => outcome.map(Rendered::into_response),
-        MemberEnd::RunAlone => transaction::submit(operation, mesh, call, departure).await,
-        // The idempotency key tells another run whether the commit has happened.
-        MemberEnd::InDoubt if call.claim.is_some() => {
-            transaction::submit(operation, mesh, call, departure).await.map_err(Problem::in_doubt)
-        }
-        MemberEnd::InDoubt => Err(Problem::outcome_unknown()),
-    }
-}
-
-async fn run<O: Operation>(operation: &O, mesh: &Mesh, members: &[Member<O>]) -> Vec<MemberEnd> {
+/// Runs the group, and returns the end of each member.
+pub(super) async fn run<O: Operation>(operation: &O, mesh: &Mesh, members: &[Member<O>]) -> Vec<MemberEnd> {
     let all_alone = || members.iter().map(|_| MemberEnd::RunAlone).collect();
     let Ok(mut tx) = mesh.begin_shared().await else { return all_alone() };
     let replies = match work(operation, &mut tx, members).await {
