@@ -46,6 +46,9 @@ async fn a_relay_recovers_when_only_its_own_connections_are_forgotten() {
     running.publish(&event(1)).await.unwrap();
 
     world.until_count(SENT, 2).await;
+    // The lease keeper may be waiting on another of those connections.
+    sqlx::query("delete from mesh.outbox_relay").execute(world.pool()).await.unwrap();
+    world.until_count("select count(*) from mesh.outbox_relay", 1).await;
     running.stop().await.unwrap();
 }
 
