@@ -57,6 +57,8 @@ async fn a_relay_recovers_when_only_its_own_connections_are_forgotten() {
 async fn a_relay_that_waits_long_for_a_lock_keeps_its_connection() {
     let (world, _postgres) = own_server().await;
     let running = world.run(service()).await;
+    // The first renewal has a second statement, which the lock would stop instead.
+    world.until_count("select count(*) from mesh.outbox_lease where owner is null", 0).await;
     let mut holder = world.pool().begin().await.unwrap();
     sqlx::query("lock table mesh.outbox_lease").execute(&mut *holder).await.unwrap();
 

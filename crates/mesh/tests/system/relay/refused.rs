@@ -92,8 +92,10 @@ async fn publish_while_a_row_is_kept(answer: &str) {
     running.publish(&[opened(1, 1), opened(2, 1)]).await.unwrap();
     let noted = "select count(*) from mesh.outbox where last_error like '%look for a trigger%'";
     world.until_count(noted, 1).await;
-    running.publish(&[opened(1, 2), opened(2, 2)]).await.unwrap();
+    running.publish(&[opened(2, 2)]).await.unwrap();
     world.until_count("select count(*) from mesh.outbox_sent", 2).await;
+    // The note is visible before the relay has the result of that move. After a later move, it has.
+    running.publish(&[opened(1, 2)]).await.unwrap();
     // Long enough for several lease renewals, and for another attempt to move the row.
     elapse(Duration::from_secs(7)).await;
     assert_eq!(on_stream(&world, 1).await, 1, "published once, and its key waits");
