@@ -71,9 +71,7 @@ pub(super) fn children(parent: u32) -> Vec<u32> {
 /// Whether every thread of a process has stopped: the signal reaches one of them first, and the others go on for a moment.
 pub(super) fn is_stopped(pid: u32) -> bool {
     let pid = sysinfo::Pid::from_u32(pid);
-    let mut system = System::new();
-    let with_threads = ProcessRefreshKind::nothing().with_tasks();
-    system.refresh_processes_specifics(ProcessesToUpdate::Some(&[pid]), true, with_threads);
+    let system = read(ProcessesToUpdate::Some(&[pid]), ProcessRefreshKind::nothing().with_tasks());
     // Only Linux lists the threads.
     let threads = system.process(pid).and_then(|process| process.tasks()).into_iter().flatten().copied();
     threads.chain([pid]).all(|thread| status(thread) == Some(ProcessStatus::Stop))
@@ -90,8 +88,13 @@ fn status(pid: sysinfo::Pid) -> Option<ProcessStatus> {
 
 /// The parents and states of processes. Threads are left out, since Linux would list each as a child of its process.
 fn snapshot(processes: ProcessesToUpdate<'_>) -> System {
-    let mut system = System::new();
-    system.refresh_processes_specifics(processes, true, ProcessRefreshKind::nothing().without_tasks());
+    read(processes, ProcessRefreshKind::nothing().without_tasks())
+}
+
+fn read(processes: ProcessesToUpdate<'_>, details: ProcessRefreshKind) -> System {
+    #[expect(clippy::expect_used, reason = "it fails only on an unsupported operating system")]
+    let mut system = System::new().expect("sysinfo supports Linux and macOS");
+    system.refresh_processes_specifics(processes, true, details);
     system
 }
 
