@@ -6,7 +6,9 @@
 create or replace function mesh.why_not_plain() returns text language plpgsql
 set search_path = pg_catalog, pg_temp set jit = off as $$
 declare
+    remembered  constant text := current_setting('mesh.plain_schema', true);
     fingerprint text;
+    with_reach  text;
     reason      text;
 begin
     -- Such a snapshot would hide a migration from `mesh.confirm_plain_schema`, and one conflict would repeat all members.
@@ -32,8 +34,21 @@ begin
         union all select xmin from pg_policy
         union all select xmin from pg_rewrite where oid >= 16384
         union all select xmin from pg_foreign_table), 0);
-    if fingerprint = current_setting('mesh.plain_schema', true) then
+    if fingerprint = remembered then
         return null;
+    end if;
+    -- If some objects are not judged, the result also depends on the role's privileges and on what leads to them. That doubles the cost.
+    with_reach := concat_ws(' ', fingerprint,
+        hash_array_extended(array(select id || ' ' || name from mesh.hidden_objects()), 0),
+        hash_array_extended(array(
+            select xmin from pg_depend where refclassid = 'pg_proc'::regclass
+            union all select xmin from pg_constraint where contype = 'f'
+            union all select xmin from pg_inherits), 0));
+    if with_reach = remembered then
+        return null;
+    end if;
+    if exists (select from mesh.unreachable_objects()) then
+        fingerprint := with_reach;
     end if;
     reason := coalesce(mesh.why_no_plain_functions(), mesh.why_no_plain_tables());
     if reason is null then
@@ -53,6 +68,51 @@ begin
         raise 'the members of this shared transaction have to run alone: %', reason using errcode = 'object_not_in_prerequisite_state';
     end if;
 end
+$$;
+
+-- The functions and tables that no statement of the current role can name. It relies on the settings of `mesh.why_not_plain`.
+create or replace function mesh.hidden_objects() returns table (catalog regclass, id oid, name name) language sql stable as $$
+    select 'pg_proc'::regclass, oid, proname from pg_proc
+    where oid >= 16384 and pronamespace <> 'mesh'::regnamespace
+      and (prorettype = 'trigger'::regtype or not has_schema_privilege(pronamespace, 'usage') or not has_function_privilege(oid, 'execute'))
+    union all
+    select 'pg_class'::regclass, oid, relname from pg_class
+    where oid >= 16384 and relkind in ('r', 'p', 'v', 'f') and relpersistence <> 't' and not has_schema_privilege(relnamespace, 'usage')
+$$;
+
+-- The hidden objects that nothing else leads to. Privileges do not matter along the way: a trigger, a view, a foreign key and a
+-- `security definer` function all act with more than the role has. It relies on the settings of `mesh.why_not_plain`.
+create or replace function mesh.unreachable_objects() returns table (catalog regclass, id oid) language sql stable as $$
+    with recursive hidden as materialized (
+        select catalog, id, array_remove(regexp_split_to_array(lower(name), E'\\W+'), '')::name[] as words from mesh.hidden_objects()
+    ), part (catalog, id, relation) as materialized (
+        select 'pg_trigger'::regclass, oid, tgrelid from pg_trigger
+        union all select 'pg_attrdef'::regclass, oid, adrelid from pg_attrdef
+        union all select 'pg_constraint'::regclass, oid, conrelid from pg_constraint
+        union all select 'pg_policy'::regclass, oid, polrelid from pg_policy
+        union all select 'pg_rewrite'::regclass, oid, ev_class from pg_rewrite
+    -- PostgreSQL records no dependencies of such text, so a word in it leads to every object of that name.
+    ), code (catalog, id, words) as materialized (
+        select 'pg_proc'::regclass, oid, regexp_split_to_array(lower(prosrc), E'\\W+')::name[] from pg_proc
+        where oid >= 16384 and pronamespace <> 'mesh'::regnamespace and prokind <> 'p' and prorettype <> 'event_trigger'::regtype
+        union all
+        select 'pg_class'::regclass, tgrelid, regexp_split_to_array(lower(pg_get_triggerdef(oid) collate "C"), E'\\W+')::name[]
+        from pg_trigger where tgnargs > 0
+    ), link (catalog, id, next_catalog, next_id) as materialized (
+        -- Whatever else uses a function, such as an operator, a cast, a domain or an index, is never hidden.
+        select case when part.id is null then d.classid else 'pg_class'::regclass end, coalesce(part.relation, d.objid), d.refclassid, d.refobjid
+        from pg_depend d left join part on (part.catalog, part.id) = (d.classid, d.objid)
+        where d.refclassid = 'pg_proc'::regclass and d.classid <> 'pg_event_trigger'::regclass
+           or d.refclassid = 'pg_class'::regclass and d.classid in ('pg_rewrite'::regclass, 'pg_policy'::regclass, 'pg_proc'::regclass)
+        union all select 'pg_class'::regclass, confrelid, 'pg_class'::regclass, conrelid from pg_constraint where contype = 'f'
+        union all select 'pg_class'::regclass, inhparent, 'pg_class'::regclass, inhrelid from pg_inherits
+        union all select code.catalog, code.id, hidden.catalog, hidden.id from code join hidden on hidden.words <@ code.words
+    ), reached (catalog, id) as (
+        select next_catalog, next_id from link where (catalog, id) not in (select catalog, id from hidden)
+        union
+        select next_catalog, next_id from reached join link using (catalog, id)
+    )
+    select catalog, id from hidden except select catalog, id from reached
 $$;
 
 -- Compiled code cannot be read. That of an extension is trusted, except for the names that `mesh.why_no_plain_words` knows, and for
@@ -82,6 +142,7 @@ begin
         -- A procedure needs `call`, and an event trigger a change of the schema. Neither is plain.
         where p.oid >= 16384 and p.pronamespace <> 'mesh'::regnamespace and p.prokind <> 'p' and p.prorettype <> 'event_trigger'::regtype
           and (p.prorettype <> 'trigger'::regtype or p.oid in (select tgfoid from pg_trigger where not tgisinternal))
+          and p.oid not in (select id from mesh.unreachable_objects() where catalog = 'pg_proc'::regclass)
           and not pg_is_other_temp_schema(p.pronamespace) and reason is not null
         limit 1);
 end
@@ -91,9 +152,12 @@ $$;
 create or replace function mesh.why_no_plain_tables() returns text language plpgsql stable as $$
 begin
     return (
-        with own as (
+        with unreachable as (
+            select id from mesh.unreachable_objects() where catalog = 'pg_class'::regclass
+        ), own as (
             select oid, relkind from pg_class
             where oid >= 16384 and relnamespace <> 'mesh'::regnamespace and relkind in ('r', 'p', 'v', 'f') and relpersistence <> 't'
+              and oid not in (table unreachable)
         -- Otherwise the planner may judge each of PostgreSQL's own views before it finds out that the view does not count.
         ), object (catalog, id, part, reason) as materialized (
             select 'pg_trigger'::regclass, oid, 0,
@@ -106,7 +170,7 @@ begin
             union all
             select 'pg_policy'::regclass, oid, 0,
                    mesh.why_no_plain_words(concat_ws(' ', pg_get_expr(polqual, polrelid), pg_get_expr(polwithcheck, polrelid)))
-            from pg_policy
+            from pg_policy where polrelid not in (table unreachable)
             union all
             select 'pg_class'::regclass, ev_class, 0,
                    case when ev_action::text like '%{NOTIFY%' then 'has a rule that waits for the commit'
@@ -125,6 +189,7 @@ begin
             union all
             select 'pg_constraint'::regclass, oid, 0, mesh.why_no_plain_words(pg_get_expr(conbin, conrelid))
             from pg_constraint where contype = 'c' and oid >= 16384 and connamespace <> 'mesh'::regnamespace
+              and conrelid not in (table unreachable)
         )
         select format('the %s %s', pg_describe_object(catalog, id, part), reason) from object where reason is not null limit 1);
 end
@@ -233,7 +298,7 @@ $$;
 create or replace function mesh.why_no_plain_words(code text) returns text language plpgsql immutable strict as $$
 declare
     rest constant text := regexp_replace(lower(code collate "C"),
-        E'\\m(pg_(catalog|advisory_xact_lock(_shared)?|backend_pid|column_size|get_serial_sequence|sleep|typeof)'
+        E'\\m(pg_(catalog|advisory_xact_lock(_shared)?|backend_pid|column_size|get_serial_sequence|sleep|trigger_depth|typeof)'
         '|mesh[.](read_saga|find_rows|record_rows|original_time))\\M', ' ', 'g');
 begin
     return case

@@ -10,6 +10,7 @@ const SAVEPOINT_COMMANDS: [&str; 3] = ["savepoint", "release", "rollback"];
 /// The exceptions to [`SUSPECTS`].
 const HARMLESS: &str = concat!(
     r"\bpg_(catalog|advisory_xact_lock(_shared)?|backend_pid|column_size|get_serial_sequence|sleep|typeof)\b",
+    r"|\bpg_trigger_depth\b",
     r"|\bmesh\.(read_saga|find_rows|record_rows|original_time)\b",
     r"|(^|[()\n]|\*/)[ \t]*(insert|merge)\s+into\b",
 );

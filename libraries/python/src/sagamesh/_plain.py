@@ -11,6 +11,7 @@ _SAVEPOINT_COMMANDS = {"savepoint", "release", "rollback"}
 # The exceptions to `_SUSPECTS`.
 _HARMLESS = re.compile(
     r"\bpg_(catalog|advisory_xact_lock(_shared)?|backend_pid|column_size|get_serial_sequence|sleep|typeof)\b"
+    r"|\bpg_trigger_depth\b"
     r"|\bmesh\.(read_saga|find_rows|record_rows|original_time)\b"
     r"|(^|[()\n]|\*/)[ \t]*(insert|merge)\s+into\b",
     _FLAGS,

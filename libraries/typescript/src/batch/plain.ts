@@ -8,6 +8,7 @@ const SAVEPOINT_COMMANDS = new Set(["savepoint", "release", "rollback"]);
 /** The exceptions to `SUSPECTS`. */
 const HARMLESS = [
   /\bpg_(catalog|advisory_xact_lock(_shared)?|backend_pid|column_size|get_serial_sequence|sleep|typeof)\b/gi,
+  /\bpg_trigger_depth\b/gi,
   /\bmesh\.(read_saga|find_rows|record_rows|original_time)\b/gi,
   /(^|[()\n]|\*\/)[ \t]*(insert|merge)\s+into\b/gi,
 ];

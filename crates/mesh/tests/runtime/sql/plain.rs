@@ -1,4 +1,4 @@
-//! The rule of a plain schema, on the cases of `plain_schemas.sql`.
+//! The rule of a plain schema, on the cases of `plain_schemas.sql` and `plain_reach.sql`.
 
 use std::path::Path;
 
@@ -19,18 +19,29 @@ fn read(path: &str) -> String {
     std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(path)).unwrap()
 }
 
-/// The connection remembers the ordinary schema as plain, so each case also shows that its change is noticed.
 #[tokio::test]
 async fn a_schema_is_plain_until_it_can_tell_a_shared_transaction() {
+    check_cases(include_str!("plain_schemas.sql"), "none").await;
+}
+
+#[tokio::test]
+async fn only_what_the_role_can_reach_is_judged() {
+    check_cases(include_str!("plain_reach.sql"), "tenant").await;
+}
+
+/// The connection remembers the first schema as plain, so each case also shows that its change is noticed. A superuser makes the
+/// changes, and `role` has the schema judged.
+async fn check_cases(cases: &str, role: &str) {
+    let as_superuser = |statements: &str| format!("reset role;\n{statements}\nset role {role}");
     let database = database().await;
     let mut db = database.pool().acquire().await.unwrap();
-    let mut parts = include_str!("plain_schemas.sql").split("\n-- case: ");
-    run(&mut db, parts.next().unwrap()).await;
+    let mut parts = cases.split("\n-- case: ");
+    run(&mut db, &as_superuser(parts.next().unwrap())).await;
     for case in parts {
         assert_eq!(why_not_plain(&mut db).await, None);
         let (expected, change) = case.split_once('\n').unwrap();
         let mut tx = db.begin().await.unwrap();
-        run(&mut tx, change).await;
+        run(&mut tx, &as_superuser(change)).await;
         let reason = why_not_plain(&mut tx).await;
         let is_right = reason.as_ref().map_or(expected == "plain", |it| expected != "plain" && it.contains(expected));
         assert!(is_right, "{case}\ngot {reason:?}");

@@ -23,6 +23,9 @@ create constraint trigger checked after insert on account for each row execute f
 create trigger unchanged before update on entry for each row execute function suppress_redundant_updates_trigger();
 
 -- case: plain
+create or replace trigger touch before update on account for each row when (pg_trigger_depth() = 0) execute function touch();
+
+-- case: plain
 create table reading (day date, temp integer default 0) partition by range (day);
 create table other_reading partition of reading default;
 create materialized view counted as select count(*) from reading;
