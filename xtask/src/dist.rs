@@ -2,7 +2,7 @@
 //! created by `meshctl init` depend on.
 
 pub(crate) mod libraries;
-pub(crate) mod programs;
+mod meshctl;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -11,9 +11,9 @@ use std::process::Command;
 use anyhow::Context;
 use sagamesh_testkit::install::{self, HelmMajor};
 
-use crate::portable::Target;
+use crate::target::Target;
 use crate::tree::{self, with_folder};
-use programs::Build;
+pub(crate) use meshctl::Build;
 
 /// The installable charts; `mesh-common` is a library chart that they include.
 pub(crate) const CHARTS: [&str; 3] = ["helm/mesh", "helm/service", "helm/shop"];
@@ -24,59 +24,26 @@ const COMPLETIONS: [(&str, &str); 3] = [
     ("fish", "share/fish/vendor_completions.d/meshctl.fish"),
 ];
 
-/// Arguments of `cargo xtask dist`.
-#[derive(Debug, clap::Args)]
-pub(crate) struct Dist {
-    /// Pack the programs of `cargo build`, to try the archive without waiting for a release build
-    #[arg(long)]
-    debug: bool,
-    /// The folder for the archive and its checksum [default: target/dist]
-    #[arg(long, value_name = "DIR")]
-    out: Option<PathBuf>,
-}
-
-impl Dist {
-    pub(crate) fn run(&self) -> anyhow::Result<()> {
-        let staging = sagamesh_testkit::scratch::dir("dist")?;
-        let name = stage(staging.path(), Build::for_this_machine(self.debug))?;
-        let out = std::path::absolute(self.out.clone().unwrap_or_else(|| tree::target().join("dist")))?;
-        let file = pack(staging.path(), &name, &out, self.debug)?;
-        let checksum = tree::output(Command::new("sha256sum").arg(&file).current_dir(&out))?;
-        fs::write(out.join(format!("{file}.sha256")), checksum)?;
-        println!("{}", out.join(file).display());
-        Ok(())
-    }
-}
-
-/// Writes the contents of this machine's archive to a folder in `staging`, and returns its name.
-pub(crate) fn stage(staging: &Path, build: Build) -> anyhow::Result<String> {
+/// Writes this machine's archive and wheel to `out`. Returns the folder in `staging` that has the contents of the archive.
+pub(crate) fn write(build: Build, staging: &Path, out: &Path) -> anyhow::Result<PathBuf> {
     let name = name(build);
     let prefix = staging.join(&name);
     // Run the quick steps first, so that they fail before the long build.
     stage_data(&prefix)?;
-    programs::install(&["meshctl"], &prefix.join("bin"), build)?;
+    meshctl::build(build, &prefix, out)?;
     libraries::pack(&prefix)?;
     for (shell, file) in COMPLETIONS {
         let script = tree::output(Command::new(prefix.join("bin/meshctl")).args(["completions", shell]))?;
         fs::write(with_folder(prefix.join(file))?, script)?;
     }
-    Ok(name)
-}
-
-/// Does the same for another platform, with the data of the archive in `own`.
-pub(crate) fn stage_foreign(staging: &Path, own: &str, target: Target) -> anyhow::Result<String> {
-    let name = name(Build::Release(target));
-    tree::run(Command::new("cp").args(["-a", own, &name]).current_dir(staging))?;
-    let bin = staging.join(&name).join("bin");
-    fs::remove_dir_all(&bin)?;
-    programs::install(&["meshctl"], &bin, Build::Release(target))?;
-    Ok(name)
+    pack(staging, &name, out, build == Build::Debug)?;
+    Ok(prefix)
 }
 
 /// The name of the archive's top folder.
 pub(crate) fn name(build: Build) -> String {
     let suffix = if build == Build::Debug { "-debug" } else { "" };
-    format!("sagamesh-{}-{}{suffix}", env!("CARGO_PKG_VERSION"), build.target().archive())
+    format!("sagamesh-{}-{}{suffix}", env!("CARGO_PKG_VERSION"), Target::HOST.archive())
 }
 
 /// Writes the contents of the archive that need no program.
@@ -108,13 +75,12 @@ pub(crate) fn package_charts(into: &Path) -> anyhow::Result<()> {
     tree::output(helm.arg("package").args(CHARTS).arg("--destination").arg(into).current_dir(tree::root())).map(drop)
 }
 
-/// Packs the folder `name` of `staging` into a file in `out`, and returns the name of that file.
-pub(crate) fn pack(staging: &Path, name: &str, out: &Path, quickly: bool) -> anyhow::Result<String> {
-    let file = format!("{name}.tar.gz");
-    let archive = with_folder(out.join(&file))?;
-    let mut tar = Command::new("tar");
+/// Packs the folder `name` of `staging` into `NAME.tar.gz` in `out`.
+pub(crate) fn pack(staging: &Path, name: &str, out: &Path, quickly: bool) -> anyhow::Result<()> {
+    let archive = with_folder(out.join(format!("{name}.tar.gz")))?;
+    // The flags are those of GNU tar, which Homebrew installs as `gtar`.
+    let mut tar = Command::new(if Target::HOST.is_linux() { "tar" } else { "gtar" });
     tar.args(["--use-compress-program", if quickly { "gzip --fast" } else { "gzip" }]);
     tar.args(["--create", "--sort=name", "--owner=0", "--group=0", "--numeric-owner", "--mode=go=rX"]);
-    tree::output(tar.arg("--file").arg(&archive).arg(name).current_dir(staging))?;
-    Ok(file)
+    tree::output(tar.arg("--file").arg(&archive).arg(name).current_dir(staging)).map(drop)
 }

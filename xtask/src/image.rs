@@ -106,10 +106,7 @@ const GLIBC_OLDEST: Version = Version::new(2, 34, 0);
 /// The kind of build.
 #[derive(Debug, Clone, Copy)]
 enum Build {
-    /// With this machine's toolchain.
     Optimised,
-    /// With the toolchain of a release, so that it reuses the libraries that the archives' programs have.
-    Release,
     /// A debug build that reuses the libraries compiled by `cargo test --workspace`.
     Trial,
 }
@@ -117,16 +114,6 @@ enum Build {
 /// Builds a static, optimised program for this machine, and returns its path.
 pub(crate) fn program(name: &str) -> anyhow::Result<PathBuf> {
     link(name, Platform::host(), Build::Optimised)
-}
-
-/// Builds a release's static program for each platform.
-pub(crate) fn portable_programs(name: &str) -> anyhow::Result<Vec<(Platform, PathBuf)>> {
-    Platform::value_variants().iter().map(|&platform| Ok((platform, link(name, platform, Build::Release)?))).collect()
-}
-
-/// Fails unless [`portable_programs`] can link for every platform.
-pub(crate) fn require_compilers() -> anyhow::Result<()> {
-    Platform::value_variants().iter().try_for_each(|platform| platform.compiler().map(drop))
 }
 
 /// Builds a statically linked program. Only the final compiler invocation gets special flags, so dependencies are shared with
@@ -138,24 +125,18 @@ fn link(program: &str, platform: Platform, purpose: Build) -> anyhow::Result<Pat
         version >= GLIBC_OLDEST,
         "glibc {version} is too old for images: build them where it is {GLIBC_OLDEST} or newer"
     );
-    let aimed = |mut build: Command, target: PathBuf, profile: &str| {
-        let built = target.join(platform.aim(&mut build)?).join(profile).join(program);
-        anyhow::Ok((build, built))
-    };
-    let (mut build, built) = match purpose {
-        Build::Optimised => aimed(optimised::build(program)?, optimised::target(), "release")?,
-        Build::Release => optimised::build_portable(program, platform.target())?,
+    let (mut build, target, profile) = match purpose {
+        Build::Optimised => (optimised::build(program)?, optimised::target(), "release"),
         Build::Trial => {
             let mut build = tree::cargo(&["rustc", "--quiet", "--locked", "--features", "workspace"]);
             build.args(["--package", program, "--bin", program]);
-            aimed(build, tree::target(), "debug")?
+            (build, tree::target(), "debug")
         }
     };
+    let built = target.join(platform.aim(&mut build)?).join(profile).join(program);
     // A service keeps its symbols for backtraces. They are a fifth of a program's size, and would put these two over their limits.
     let strip = if matches!(program, "meshctl" | "sidecar") { "strip=symbols" } else { "strip=debuginfo" };
-    // Zig, which links the other programs of a release, has no static glibc.
-    let linker = format!("linker={}", platform.compiler()?);
-    tree::run(build.args(["--", "-C", "target-feature=+crt-static", "-C", strip, "-C", &linker]))?;
+    tree::run(build.args(["--", "-C", "target-feature=+crt-static", "-C", strip]))?;
     // Unlike `ldd`, `readelf` also reads programs built for other architectures.
     let sections = tree::output(Command::new("readelf").arg("--dynamic").arg(&built))?;
     let needs: Vec<&str> = sections.lines().filter(|line| line.contains("(NEEDED)")).collect();

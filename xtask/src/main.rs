@@ -5,12 +5,10 @@ mod changes;
 mod chaos;
 mod ci;
 mod cluster;
-mod cross;
 mod dist;
 mod image;
 mod markdown;
 mod optimised;
-mod portable;
 mod pre_release;
 mod release;
 mod released;
@@ -22,6 +20,7 @@ mod site;
 mod sqlx_prepare;
 mod steps;
 mod suite;
+mod target;
 mod tidy;
 mod tree;
 
@@ -72,33 +71,21 @@ enum Task {
     ///
     /// It needs root, cgroup v1 and micromamba.
     Cluster(cluster::Cluster),
-    /// Build the runtime and a new project with its tests for macOS and Linux on ARM; needs micromamba or conda
+    /// Write this machine's archive, and the npm packages and wheels of the libraries and of `meshctl`, to target/dist/packages
     ///
-    /// It takes Rust from conda-forge and Zig from PyPI, and links against a stand-in for the SDK of macOS. It runs nothing that it builds.
-    Cross,
-    /// Build the release archive: programs, charts, completions, licence and library sources
-    ///
-    /// It writes this machine's archive and a `.sha256` to target/dist, and needs Linux, binutils, GNU `tar`, `sha256sum`, micromamba, npm
-    /// and pip. It fails if a program contains a path of the build machine, or needs a newer glibc than 2.28.
-    Dist(dist::Dist),
-    /// Write the npm packages and wheels of the libraries and of `meshctl` to target/dist/packages; uploads nothing
-    ///
-    /// The npm package `sagamesh-meshctl` is the command, which starts the program in the package of its platform. That package and the
-    /// wheel hold `meshctl` and a copy of both libraries. The wheel's platform tag names the oldest glibc that it runs on.
-    ///
-    /// Both are for the machine that builds them. `release` also writes those of the other platforms.
+    /// The npm package `sagamesh-meshctl` is the command, which starts the program in the package of its platform. The wheel's platform
+    /// tag names the oldest system that it runs on.
     Packages(release::packages::Packages),
     /// Build the manual as a site, with search, llms.txt and the API reference of the three languages, in target/site; needs mdBook, npm and pip
     Site(site::Site),
-    /// Run the slow checks that the tests leave out: image, archive, packages, tutorial, tour, a chaos sample, query metadata, publishing, `cross`
+    /// Run the slow checks that the tests leave out: image, archive, packages, tutorial, tour, a chaos sample, query metadata, publishing
     ///
-    /// xtask/src/pre_release.rs lists each check, its command, and the paths that select it in CI. No change selects `cross`, which
-    /// compiles every dependency twice more.
+    /// xtask/src/pre_release.rs lists each check, its command, and the paths that select it in CI.
     PreRelease,
     /// Run `pre-release`, then write the crates, packages, archives, images, charts, site and checksums to target/dist/VERSION; uploads nothing
     ///
-    /// It builds for Linux on x86-64 and on ARM, and for macOS on Apple silicon, with the toolchain of `cross`. It needs Linux, mdBook,
-    /// micromamba, npm, pip, and gcc for both processors.
+    /// It builds for this machine's platform, and needs GNU tar, mdBook, npm and pip. It fails if `meshctl` contains a path of the build
+    /// machine, or needs a newer glibc than 2.28.
     Release(release::Release),
     /// Install from those files with the checkout hidden, and run a new project's demo and tests
     ///
@@ -149,8 +136,6 @@ fn run(task: Task) -> anyhow::Result<ExitCode> {
         Task::Bench(bench) => bench.run().map(|()| ExitCode::SUCCESS),
         Task::Image(image) => image.run().map(|()| ExitCode::SUCCESS),
         Task::Cluster(cluster) => cluster.run().map(|()| ExitCode::SUCCESS),
-        Task::Cross => cross::run().map(|()| ExitCode::SUCCESS),
-        Task::Dist(dist) => dist.run().map(|()| ExitCode::SUCCESS),
         Task::Packages(packages) => packages.run().map(|()| ExitCode::SUCCESS),
         Task::Site(site) => site.run().map(|()| ExitCode::SUCCESS),
         Task::PreRelease => pre_release::run_all().map(|()| ExitCode::SUCCESS),

@@ -1,29 +1,21 @@
-//! The optimised build of the programs that a release ships. The archive and the images share it, and differ only in how they link.
+//! The optimised build of the programs that a release ships.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::Context;
 
-use crate::portable::{Target, Toolchain};
 use crate::tree;
 
 /// With these features, every program has the same build of the runtime and of its dependencies.
 const FEATURES: &str = "sagamesh/shared-features,sagamesh/cron";
 
-/// The `cargo rustc` that builds a program with this machine's toolchain. Flags that the caller adds after `--` apply to the program alone.
+/// The `cargo rustc` that builds a program. Flags that the caller adds after `--` apply to the program alone.
 pub(crate) fn build(program: &str) -> anyhow::Result<Command> {
-    let mut build = tree::cargo(&["rustc"]);
-    build.env("CARGO_ENCODED_RUSTFLAGS", hiding_flags("--remap-path-prefix")?.join("\x1f"));
-    // The wrapper of `.ci/run` compiles with clippy, which turns some optimisations off.
-    build.env_remove("RUSTC_WORKSPACE_WRAPPER");
-    optimise(build, program)
-}
-
-/// As [`build`], with the toolchain of a release. Also returns the file that the command writes.
-pub(crate) fn build_portable(program: &str, platform: Target) -> anyhow::Result<(Command, PathBuf)> {
-    let build = Toolchain::install()?.cargo("rustc", &[platform], &hiding_flags("--remap-path-prefix")?)?;
-    Ok((optimise(build, program)?, target().join(platform.triple()).join("release").join(program)))
+    let package = if matches!(program, "meshctl" | "sidecar") { &format!("sagamesh-{program}") } else { program };
+    let mut build = tree::cargo(&["rustc", "--locked", "--package", package, "--bin", program]);
+    configure(&mut build)?;
+    Ok(build)
 }
 
 /// Cargo's target directory. It is a separate one, so that this build does not invalidate the cache of `cargo build --release`.
@@ -31,17 +23,19 @@ pub(crate) fn target() -> PathBuf {
     tree::target().join("dist-build")
 }
 
-fn optimise(mut build: Command, program: &str) -> anyhow::Result<Command> {
-    let package = if matches!(program, "meshctl" | "sidecar") { &format!("sagamesh-{program}") } else { program };
-    build.args(["--locked", "--release", "--package", package, "--bin", program]);
-    build.args(["--features", FEATURES, "--target-dir"]).arg(target());
+/// Adds the settings of an optimised build to a command of Cargo or maturin.
+pub(crate) fn configure(build: &mut Command) -> anyhow::Result<()> {
+    build.args(["--release", "--features", FEATURES, "--target-dir"]).arg(target());
+    // The wrapper of `.ci/run` compiles with clippy, which turns some optimisations off.
+    build.env_remove("RUSTC_WORKSPACE_WRAPPER");
+    build.env("CARGO_ENCODED_RUSTFLAGS", hiding_flags("--remap-path-prefix")?.join("\x1f"));
     build.env("CFLAGS", format!("'{}'", hiding_flags("-ffile-prefix-map")?.join("' '")));
     build.env("CC_SHELL_ESCAPED_FLAGS", "1");
     // Backtraces name no lines, because line tables are five times the size of a program.
     build.env("CARGO_PROFILE_RELEASE_DEBUG", "false");
     // Each code generation unit has its own copy of inlined functions, so one unit gives the smallest program.
     build.env("CARGO_PROFILE_RELEASE_CODEGEN_UNITS", "1");
-    Ok(build)
+    Ok(())
 }
 
 /// A compiler's `flag` for each of the [`local_folders`].

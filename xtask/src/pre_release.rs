@@ -19,7 +19,7 @@ struct Check {
     inputs: &'static [&'static str],
 }
 
-const CHECKS: [Check; 17] = [
+const CHECKS: [Check; 15] = [
     Check {
         step: ("query metadata", || own(&["sqlx-prepare", "--check"])),
         inputs: &[
@@ -43,27 +43,21 @@ const CHECKS: [Check; 17] = [
         ],
     },
     Check {
-        step: ("the release archive", || own(&["dist", "--debug"])),
-        inputs: &[
-            "LICENSE",
-            "helm/mesh/Chart.yaml",
-            "helm/service/Chart.yaml",
-            "helm/shop/Chart.yaml",
-            "xtask/src/dist",
-        ],
-    },
-    Check {
-        step: ("the packages for npm and PyPI", || own(&["packages", "--debug", "--trial"])),
+        step: ("the archive, the npm packages and the wheels", || own(&["packages", "--debug", "--trial"])),
         inputs: &[
             ".github/install.sh",
+            "LICENSE",
             "crates/scaffold/src/generate/library/vendor",
             "crates/scaffold/templates/python/",
             "crates/scaffold/templates/typescript/",
+            "helm/mesh/Chart.yaml",
+            "helm/service/Chart.yaml",
+            "helm/shop/Chart.yaml",
             "libraries/python/pyproject.toml",
             "libraries/runners/",
             "libraries/typescript/package.json",
             "libraries/typescript/tsconfig.build.json",
-            "xtask/src/dist/libraries.rs",
+            "xtask/src/dist",
             "xtask/src/release/packages",
         ],
     },
@@ -147,8 +141,6 @@ const CHECKS: [Check; 17] = [
         step: ("publishing to registries", || test("publish", &[])),
         inputs: &["xtask/src/release/crates/publish.sh.in", "xtask/src/release/publish.rs", "xtask/tests/publish"],
     },
-    // No change selects it, since it compiles every dependency twice more with a toolchain of its own.
-    Check { step: ("a new project for macOS and Linux on ARM", || own(&["cross"])), inputs: &[] },
 ];
 
 /// Runs every check, until one fails.

@@ -3,6 +3,9 @@
 //! When online, the sqlx macros have a live server describe every query, and write the results into `SQLX_OFFLINE_DIR`. So
 //! compiling a crate against a fresh database yields its metadata. Each crate gets its own database and compilation, because
 //! the runtime and the services query different schemas; only the current crate's URL variable is set.
+//!
+//! `cargo sqlx prepare` would replace only the compilation and the comparison. Its `--check` accepts left-over metadata, and leaves the
+//! sources touched, so the next build compiles the runtime and all its dependents again.
 
 use std::collections::BTreeMap;
 use std::path::Path;

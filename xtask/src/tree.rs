@@ -6,6 +6,10 @@ use std::process::Command;
 
 use anyhow::Context;
 
+/// The prefixes of the variables that `cargo run` sets for our own package. If a build inherited them, build scripts that watch them,
+/// such as ring's, would see a change, and nearly everything would be rebuilt.
+pub(crate) const OWN_PACKAGE_VARIABLES: [&str; 2] = ["CARGO_PKG_", "CARGO_MANIFEST_"];
+
 /// The root of the checkout that this program was built in.
 pub(crate) fn root() -> PathBuf {
     let own = Path::new(env!("CARGO_MANIFEST_DIR"));
@@ -21,9 +25,7 @@ pub(crate) fn target() -> PathBuf {
 pub(crate) fn cargo(arguments: &[&str]) -> Command {
     let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     command.args(arguments).current_dir(root());
-    // Remove the variables that `cargo run` sets for our own package. Build scripts that watch them, such as ring's, would see
-    // a change, and nearly everything would be rebuilt.
-    remove_variables(&mut command, &["CARGO_PKG_", "CARGO_MANIFEST_"]);
+    remove_variables(&mut command, &OWN_PACKAGE_VARIABLES);
     command
 }
 

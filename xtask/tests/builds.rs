@@ -4,11 +4,10 @@
 use std::collections::BTreeSet;
 use std::process::Command;
 
-/// The selections of `cargo mesh`, `cargo xtask`, the debug archive, the trial image, and the lints without the features of tests.
-const BUILDS: [&str; 5] = [
+/// The selections of `cargo mesh` and the debug archive, `cargo xtask`, the trial image, and the lints without the features of tests.
+const BUILDS: [&str; 4] = [
     "--package sagamesh-meshctl --features workspace",
     "--package xtask",
-    "--workspace --features sagamesh-meshctl/workspace",
     "--package notifications --features workspace",
     "--package sagamesh-meshctl --package sagamesh --no-default-features --features shared-features",
 ];

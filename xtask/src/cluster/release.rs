@@ -10,7 +10,7 @@ use tokio::runtime::Runtime;
 use super::images::{self, REGISTRY, TEAM_TAG};
 use super::page::Page;
 use super::shell::Shell;
-use crate::dist::programs::Build;
+use crate::dist::Build;
 use crate::image::Platform;
 use crate::tree::{self, with_folder};
 use crate::{dist, image};
@@ -21,7 +21,7 @@ pub(super) const NEXT: &str = concat!(env!("CARGO_PKG_VERSION"), "-next");
 
 /// The name of the archive's top folder.
 pub(super) fn archive() -> String {
-    dist::name(Build::for_this_machine(false))
+    dist::name(Build::Optimised)
 }
 
 /// Leaves the files in `state/release`. Takes the programs from `built`, if given. Returns the `meshctl` of the archive.

@@ -6,7 +6,7 @@ use std::process::Command;
 use anyhow::{Context, ensure};
 use clap::ValueEnum;
 
-use crate::portable::Target;
+use crate::target::Target;
 use crate::tree;
 
 /// A platform, named as in OCI images.
@@ -21,11 +21,11 @@ pub(crate) enum Platform {
 impl Platform {
     /// The platform of this machine.
     pub(crate) fn host() -> Platform {
-        if Target::HOST == Target::LinuxArm { Platform::Arm64 } else { Platform::Amd64 }
+        if cfg!(target_arch = "aarch64") { Platform::Arm64 } else { Platform::Amd64 }
     }
 
     /// The architecture, as passed to the `Dockerfile`.
-    pub(super) fn processor(self) -> &'static str {
+    pub(crate) fn processor(self) -> &'static str {
         match self {
             Platform::Amd64 => "amd64",
             Platform::Arm64 => "arm64",
@@ -37,20 +37,19 @@ impl Platform {
         platforms.iter().map(|platform| format!("linux/{}", platform.processor())).collect::<Vec<_>>().join(",")
     }
 
-    pub(super) fn target(self) -> Target {
+    fn target(self) -> Target {
         match self {
             Platform::Amd64 => Target::LinuxX86,
             Platform::Arm64 => Target::LinuxArm,
         }
     }
 
-    /// The C compiler that has this platform's static glibc.
+    /// The cross-compiler that has this platform's static glibc.
     ///
     /// # Errors
     /// If it is missing; the error names the command that installs it on Debian.
-    pub(super) fn compiler(self) -> anyhow::Result<&'static str> {
+    fn compiler(self) -> anyhow::Result<&'static str> {
         let (compiler, packages) = match self {
-            _ if self == Platform::host() => ("cc", "gcc libc6-dev"),
             Platform::Amd64 => ("x86_64-linux-gnu-gcc", "gcc-x86-64-linux-gnu libc6-dev-amd64-cross"),
             Platform::Arm64 => ("aarch64-linux-gnu-gcc", "gcc-aarch64-linux-gnu libc6-dev-arm64-cross"),
         };

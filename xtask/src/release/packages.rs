@@ -1,20 +1,17 @@
-//! Writes the packages for npm and PyPI: the two libraries, and `meshctl` as a built program, so that their users need no Rust.
+//! Writes the two libraries and the npm packages of `meshctl`, whose users need no Rust, and names the packages of npm and PyPI.
 
 mod runners;
 pub(super) mod trial;
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
-use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::path::Path;
 
-use sagamesh_testkit::install;
 use serde_json::{Value, json};
 
 use super::{VERSION, emptied};
-use crate::dist::libraries;
-use crate::dist::programs::{self, Build};
-use crate::portable::Target;
+use crate::dist::{self, Build, libraries};
+use crate::target::Target;
 use crate::tree::{self, with_folder};
 use trial::Registry;
 
@@ -22,7 +19,6 @@ use trial::Registry;
 const NAME: &str = "sagamesh-meshctl";
 const SUMMARY: &str = "The command line of Sagamesh: creates, runs and operates event-driven services";
 const README: &str = include_str!("packages/README.md.in");
-const WHEEL_TOOLS: &str = "packaging==26.4\nwheel==0.48.0\n";
 
 /// Arguments of `cargo xtask packages`.
 #[derive(Debug, clap::Args)]
@@ -30,9 +26,6 @@ pub(crate) struct Packages {
     /// Pack the program of `cargo build`, to try the packages without waiting for a release build
     #[arg(long)]
     debug: bool,
-    /// Pack this build for this machine, and build nothing
-    #[arg(long, value_name = "FILE", conflicts_with = "debug")]
-    meshctl: Option<PathBuf>,
     /// Then install from the files without Rust, and run a new project's demo and tests in each language, ts-jest and the lowest tsc
     #[arg(long)]
     trial: bool,
@@ -41,19 +34,16 @@ pub(crate) struct Packages {
 impl Packages {
     pub(crate) fn run(&self) -> anyhow::Result<()> {
         let out = emptied(tree::target().join("dist/packages"))?;
-        let prefix = sagamesh_testkit::scratch::dir("packages")?;
-        match &self.meshctl {
-            Some(built) => programs::strip(built, &with_folder(prefix.path().join("bin/meshctl"))?)?,
-            None => programs::install(&["meshctl"], &prefix.path().join("bin"), Build::for_this_machine(self.debug))?,
-        }
-        libraries::pack(prefix.path())?;
-        write_shared(prefix.path(), &out)?;
-        write(Target::HOST, prefix.path(), &out)?;
+        let staging = sagamesh_testkit::scratch::dir("packages")?;
+        let prefix = dist::write(Build::new(self.debug), staging.path(), &out)?;
+        write_platform(&prefix, &out)?;
+        write_shared(&prefix, &out)?;
         println!("{}", out.display());
         if self.trial {
-            [Registry::Npm, Registry::Pypi].into_iter().try_for_each(|registry| trial::run(registry, &out))?;
+            trial::run(Registry::Npm, &out)?;
+            trial::run(Registry::Pypi, &out)?;
             let [npm_package, _] = libraries::files();
-            runners::run(&out.join(npm_package), &prefix.path().join("bin/meshctl"))?;
+            runners::run(&out.join(npm_package), &prefix.join("bin/meshctl"))?;
         }
         Ok(())
     }
@@ -75,13 +65,14 @@ pub(super) fn write_shared(prefix: &Path, out: &Path) -> anyhow::Result<()> {
     npm_pack(NAME, manifest, folder.path(), out)
 }
 
-/// Writes the npm package and the wheel of one platform. `prefix` has its `bin/meshctl`, and the packed libraries.
-pub(super) fn write(target: Target, prefix: &Path, out: &Path) -> anyhow::Result<()> {
-    let scratch = sagamesh_testkit::scratch::dir("packages")?;
-    let npm = scratch.path().join("npm");
-    copy_program(prefix, &npm.join("bin"), &npm)?;
-    npm_pack(&target.npm_package(NAME), target.npm_constraints(), &npm, out)?;
-    wheel(target, prefix, &scratch.path().join("wheel"), out)
+/// Writes the npm package of this machine's platform. `prefix` has its `bin/meshctl`, and the libraries that it gives to a new project.
+pub(super) fn write_platform(prefix: &Path, out: &Path) -> anyhow::Result<()> {
+    let package = sagamesh_testkit::scratch::dir("packages")?;
+    let libraries = libraries::files().map(|file| Path::new(libraries::FOLDER).join(file));
+    for file in libraries.into_iter().chain(["bin/meshctl".into()]) {
+        fs::copy(prefix.join(&file), with_folder(package.path().join(file))?)?;
+    }
+    npm_pack(&Target::HOST.npm_package(NAME), Target::HOST.npm_constraints(), package.path(), out)
 }
 
 /// The npm packages of a release, each after those that it depends on.
@@ -91,18 +82,9 @@ pub(super) fn npm_names() -> Vec<String> {
 }
 
 /// The wheels of a release, each with its package and its platform tag.
-pub(super) fn wheel_names() -> Vec<(&'static str, String)> {
+pub(super) fn wheel_names() -> Vec<(&'static str, &'static str)> {
     let platforms = Target::ALL.map(|target| (NAME, target.wheel_tag()));
-    [&[("sagamesh", "any".to_owned())], &platforms[..]].concat()
-}
-
-/// Copies `meshctl` to the folder `programs`, and the libraries that it gives to a new project to their place below `data`.
-fn copy_program(prefix: &Path, programs: &Path, data: &Path) -> anyhow::Result<()> {
-    fs::copy(prefix.join("bin/meshctl"), with_folder(programs.join("meshctl"))?)?;
-    for file in libraries::files().map(|file| Path::new(libraries::FOLDER).join(file)) {
-        fs::copy(prefix.join(&file), with_folder(data.join(file))?)?;
-    }
-    Ok(())
+    [&[("sagamesh", "any")], &platforms[..]].concat()
 }
 
 /// Completes the package in `folder`, and packs it.
@@ -114,25 +96,4 @@ fn npm_pack(name: &str, mut manifest: Value, folder: &Path, out: &Path) -> anyho
     fs::write(folder.join("README.md"), README)?;
     fs::copy(tree::root().join("LICENSE"), folder.join("LICENSE"))?;
     libraries::npm_pack(folder, out)
-}
-
-/// An installer puts a wheel's `scripts` into the environment's `bin`, and its `data` into the environment itself.
-fn wheel(target: Target, prefix: &Path, folder: &Path, out: &Path) -> anyhow::Result<()> {
-    let part = |suffix: &str| folder.join(format!("{}-{VERSION}.{suffix}", NAME.replace('-', "_")));
-    copy_program(prefix, &part("data/scripts"), &part("data/data"))?;
-    fs::copy(tree::root().join("LICENSE"), with_folder(part("dist-info/licenses/LICENSE"))?)?;
-    let metadata = format!(
-        "Metadata-Version: 2.4\nName: {NAME}\nVersion: {VERSION}\nSummary: {SUMMARY}\nLicense-Expression: {}\n\
-         License-File: LICENSE\nDescription-Content-Type: text/markdown\n\n{README}",
-        env!("CARGO_PKG_LICENSE")
-    );
-    fs::write(part("dist-info/METADATA"), metadata)?;
-    let tag = target.wheel_tag_of(&prefix.join("bin/meshctl"))?;
-    let about = format!("Wheel-Version: 1.0\nGenerator: xtask\nRoot-Is-Purelib: false\nTag: py3-none-{tag}\n");
-    fs::write(part("dist-info/WHEEL"), about)?;
-    let tools =
-        tokio::runtime::Builder::new_current_thread().build()?.block_on(install::python_packages(WHEEL_TOOLS))?;
-    let mut pack = Command::new("python3");
-    pack.args(["-m", "wheel", "pack", "--dest-dir"]).arg(out).arg(folder).env("PYTHONPATH", tools);
-    tree::output(&mut pack).map(drop)
 }

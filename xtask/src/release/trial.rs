@@ -12,8 +12,8 @@ use anyhow::{Context, ensure};
 use serde_json::json;
 
 use super::packages::trial::{self as without_rust, Registry};
-use super::{CHECKSUMS, VERSION, emptied, hidden};
-use crate::portable::Target;
+use super::{CHECKSUMS, VERSION, emptied, hidden, unpack};
+use crate::target::Target;
 use crate::tree;
 
 const INSTALL: [&str; 3] = ["install", "--locked", "--debug"];
@@ -87,10 +87,6 @@ fn fill_registry(registry: &Path, release: &Path, checksums: &str) -> anyhow::Re
         fs::write(folder.join(".cargo-checksum.json"), json!({ "package": checksum, "files": {} }).to_string())?;
     }
     Ok(())
-}
-
-fn unpack(archive: &Path, into: &Path) -> anyhow::Result<()> {
-    tree::run(Command::new("tar").args(["--extract", "--strip-components=1", "--file"]).arg(archive).current_dir(into))
 }
 
 /// A user who has Rust, and nothing of ours.

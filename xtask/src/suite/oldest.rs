@@ -1,7 +1,5 @@
-//! Runs a selection of both tiers on the oldest servers, interpreters and drivers that we promise, and builds the runtime with
-//! its oldest crates.
+//! Runs a selection of both tiers on the oldest servers, interpreters and drivers that we promise.
 
-mod crates;
 mod libraries;
 
 use std::ffi::OsString;
@@ -25,7 +23,6 @@ const SELECTION: [(&str, &[&str]); 3] = [
 /// Returns whether the tests passed.
 pub(crate) fn run() -> anyhow::Result<bool> {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
-    crates::check(&runtime)?;
     let variables = install_versions(&runtime)?;
     let begun = Instant::now();
     let mut reports = Vec::new();

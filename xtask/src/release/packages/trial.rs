@@ -45,7 +45,7 @@ const PYPI: Steps = Steps {
 };
 /// Adds a dependency to a new project with uv. The project's own build must then install it.
 const WITH_UV: [&str; 3] = [
-    "../tools/bin/pip install --quiet --disable-pip-version-check uv==0.14.0",
+    "../tools/bin/pip install --quiet --disable-pip-version-check uv==0.14.1",
     "uv add --frozen six",
     "sh build.sh && .venv/bin/python -c 'import six'",
 ];
