@@ -4,11 +4,13 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use sagamesh_contracts::Publishes;
 use sqlx::PgPool;
 use tokio_util::sync::CancellationToken;
 
 use super::failure::Failure;
+use super::mesh::Mesh;
 use super::tx::Tx;
 use crate::base::backoff::Backoff;
 use crate::base::clock::jittered;
@@ -65,16 +67,31 @@ pub enum Progress {
 /// The back-off after a failed tick.
 const PAUSE: Backoff = Backoff { first: Duration::from_millis(500), longest: Duration::from_secs(30) };
 
-/// Runs the timer until `soft` is cancelled.
-pub(crate) async fn run<T: Timer>(
-    timer: Arc<T>,
-    period: Duration,
-    pool: PgPool,
-    context: Arc<ServiceContext>,
-    soft: CancellationToken,
-) {
-    let shared = Arc::clone(&context);
-    repeat(T::NAME, period, move || tick(Arc::clone(&timer), pool.clone(), Arc::clone(&shared)), context, soft).await;
+/// A [`Timer`] behind a trait object, so that its loop and its transaction are compiled once, in this crate.
+pub(crate) trait ErasedTimer: Send + Sync {
+    fn name(&self) -> &'static str;
+
+    fn tick<'a>(&'a self, tx: &'a mut Tx) -> BoxFuture<'a, Result<Progress, Failure>>;
+}
+
+impl<T: Timer> ErasedTimer for T {
+    fn name(&self) -> &'static str {
+        T::NAME
+    }
+
+    fn tick<'a>(&'a self, tx: &'a mut Tx) -> BoxFuture<'a, Result<Progress, Failure>> {
+        Box::pin(Timer::tick(self, tx))
+    }
+}
+
+/// Runs the timer until the process stops.
+pub(crate) fn start(timer: Arc<dyn ErasedTimer>, period: Duration, mesh: &Mesh) {
+    let name = timer.name();
+    let pool = mesh.pool().clone();
+    let context = Arc::clone(mesh.context());
+    let tick = move || tick(Arc::clone(&timer), pool.clone(), Arc::clone(&context));
+    let lifecycle = mesh.lifecycle();
+    lifecycle.spawn_essential(name, repeat(name, period, tick, Arc::clone(mesh.context()), lifecycle.soft().clone()));
 }
 
 /// Calls `tick` about every `period`, and backs off while it fails.
@@ -107,13 +124,13 @@ pub(super) async fn repeat<F: Future<Output = Result<Progress, Failure>> + Send 
     }
 }
 
-pub(crate) async fn tick<T: Timer>(
-    timer: Arc<T>,
+pub(crate) async fn tick(
+    timer: Arc<dyn ErasedTimer>,
     pool: PgPool,
     context: Arc<ServiceContext>,
 ) -> Result<Progress, Failure> {
     // A tick that does not call `continue_flow` starts a new flow. A fresh root id keeps its events unique.
-    let tx = Tx::begin_root(&pool.into(), &context, T::NAME, context.clock.draw_id()).await?;
+    let tx = Tx::begin_root(&pool.into(), &context, timer.name(), context.clock.draw_id()).await?;
     let Some(mut tx) = admit_tick(tx, &context).await? else { return Ok(Progress::Idle) };
     let ticked = async {
         let progress = timer.tick(&mut tx).await?;

@@ -8,17 +8,17 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::Problem;
+use super::erased::Invocation;
 use super::idempotency::{Claim, NewKey};
-use super::operation::Operation;
 use super::reply::Rendered;
 use crate::Tx;
 use crate::base::panics;
 use crate::base::sharing::HandlerTime;
 
-#[derive(Debug)]
-pub(super) struct Call<O: Operation> {
-    pub(super) path: O::Path,
-    pub(super) body: O::Body,
+pub(super) struct Call {
+    /// The name of its operation.
+    pub(super) name: &'static str,
+    pub(super) invocation: Box<dyn Invocation>,
     pub(super) context: FlowContext,
     /// The idempotency key and the request's fingerprint; `None` if the client sent no key.
     pub(super) claim: Option<Claim>,
@@ -29,10 +29,10 @@ pub(super) struct Call<O: Operation> {
     pub(super) handler_time: HandlerTime,
 }
 
-impl<O: Operation> Call<O> {
+impl Call {
     /// Runs the operation. Panics are caught here, not at the task, so that the rollback frees the key before the response is
     /// sent.
-    pub(super) async fn execute(&self, operation: &O, tx: &mut Tx, key: Option<&NewKey>) -> Result<Rendered, Problem> {
+    pub(super) async fn execute(&self, tx: &mut Tx, key: Option<&NewKey>) -> Result<Rendered, Problem> {
         tx.repeat.request_digest = key.map(|key| key.digest.clone());
         tx.replace_context(self.context.clone());
         let found = match &self.record {
@@ -40,14 +40,14 @@ impl<O: Operation> Call<O> {
             None => None,
         };
         let begun = Instant::now();
-        let execution = AssertUnwindSafe(panics::reported(operation.execute(tx, self.path.clone(), self.body.clone())));
+        let execution = AssertUnwindSafe(panics::reported(self.invocation.execute(tx)));
         let reply = execution.catch_unwind().await.unwrap_or_else(|panic| Err(Problem::panicked(panic)))?;
         self.handler_time.add(begun.elapsed());
         if let Some(record) = &self.record {
             tx.record_request(record);
-            tx.record_rows(self.root_id, O::NAME, found).await?;
+            tx.record_rows(self.root_id, self.name, found).await?;
             if tx.staged_count() == 0 {
-                tx.record_silent_request(self.root_id, O::NAME, record).await?;
+                tx.record_silent_request(self.root_id, self.name, record).await?;
             }
         }
         reply.render()

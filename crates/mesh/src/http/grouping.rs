@@ -10,7 +10,6 @@ use tokio_util::sync::CancellationToken;
 use tracing::Span;
 
 use super::call::Call;
-use super::operation::Operation;
 use super::reply::Rendered;
 use super::shared::{self, Member, MemberEnd};
 use super::{Problem, transaction};
@@ -20,11 +19,10 @@ use crate::base::queue::{Overloaded, Work};
 use crate::base::sharing::Sample;
 
 /// Waits in the queue, and runs the request with others that wait too. `departure` is cancelled when its client has left.
-pub(super) async fn submit<O: Operation>(
-    operation: &O,
-    gathering: &Gathering<Member<O>>,
+pub(super) async fn submit(
+    gathering: &Gathering<Member>,
     mesh: &Mesh,
-    call: Call<O>,
+    call: Call,
     departure: &CancellationToken,
 ) -> Result<Response, Problem> {
     let call = Arc::new(call);
@@ -35,7 +33,7 @@ pub(super) async fn submit<O: Operation>(
     let group = tokio::select! {
         biased;
         // The newest members may be taken, and even answered, long before their turn to lead.
-        ended = &mut outcome => return finish(operation, mesh, &call, ended, departure).await,
+        ended = &mut outcome => return finish(mesh, &call, ended, departure).await,
         () = departure.cancelled() => None,
         group = place.lead(|| ticket.slot(Work::Transaction), || mesh.queue.is_overloaded()) => group,
         () = ticket.expired() => None,
@@ -49,9 +47,9 @@ pub(super) async fn submit<O: Operation>(
             settled,
         };
         if members.len() == 1 {
-            return transaction::settle(operation, mesh, &call).await.inspect(|_| turn.end_with(sample(1)));
+            return transaction::settle(mesh, &call).await.inspect(|_| turn.end_with(sample(1)));
         }
-        let running = shared::run(operation, mesh, &members).map(Ok::<_, sqlx::Error>);
+        let running = shared::run(call.name, mesh, &members).map(Ok::<_, sqlx::Error>);
         if let Ok(ends) = mesh.context().links.bound(running).await {
             turn.end_with(sample(ends.iter().filter(|ended| matches!(ended, MemberEnd::Done(_))).count()));
             for (member, ended) in members.into_iter().zip(ends) {
@@ -62,24 +60,23 @@ pub(super) async fn submit<O: Operation>(
     } else if place.withdraw() {
         return Err(Overloaded.into());
     }
-    finish(operation, mesh, &call, outcome.await, departure).await
+    finish(mesh, &call, outcome.await, departure).await
 }
 
 /// Answers a request whose group has ended.
-async fn finish<O: Operation>(
-    operation: &O,
+async fn finish(
     mesh: &Mesh,
-    call: &Call<O>,
+    call: &Call,
     ended: Result<MemberEnd, RecvError>,
     departure: &CancellationToken,
 ) -> Result<Response, Problem> {
     // No outcome arrives if the leader's connection was abandoned.
     match ended.unwrap_or(MemberEnd::InDoubt) {
         MemberEnd::Done(outcome) => outcome.map(Rendered::into_response),
-        MemberEnd::RunAlone => transaction::submit(operation, mesh, call, departure).await,
+        MemberEnd::RunAlone => transaction::submit(mesh, call, departure).await,
         // The idempotency key tells another run whether the commit has happened.
         MemberEnd::InDoubt if call.claim.is_some() => {
-            transaction::submit(operation, mesh, call, departure).await.map_err(Problem::in_doubt)
+            transaction::submit(mesh, call, departure).await.map_err(Problem::in_doubt)
         }
         MemberEnd::InDoubt => Err(Problem::outcome_unknown()),
     }

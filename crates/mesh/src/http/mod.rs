@@ -7,6 +7,7 @@ mod body;
 mod call;
 mod cursor;
 mod database;
+mod erased;
 mod grouping;
 mod head;
 pub(crate) mod idempotency;

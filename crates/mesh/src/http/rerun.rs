@@ -13,7 +13,7 @@ use hyper_util::service::TowerToHyperService;
 
 use super::Problem;
 use super::call::{Call, undo};
-use super::operation::Operation;
+use super::erased::Invocation;
 use super::record::Record;
 use crate::base::sharing::HandlerTime;
 use crate::{Mesh, Redo, Tx};
@@ -40,19 +40,25 @@ impl Rerun {
         }
     }
 
-    pub(super) async fn execute<O: Operation>(
+    pub(super) async fn execute(
         &self,
-        operation: &O,
+        name: &'static str,
+        invocation: Box<dyn Invocation>,
         mesh: &Mesh,
-        path: O::Path,
-        body: O::Body,
     ) -> Result<Response, Problem> {
         let context = FlowContext::of(self.0.metadata());
         let root_id = self.0.occurrence();
-        let call =
-            Call { path, body, context, root_id, claim: None, record: None, handler_time: HandlerTime::default() };
+        let call = Call {
+            name,
+            invocation,
+            context,
+            root_id,
+            claim: None,
+            record: None,
+            handler_time: HandlerTime::default(),
+        };
         let mut tx = Tx::begin_redo(&mesh.database, mesh.context(), &self.0).await?;
-        if let Err(problem) = call.execute(operation, &mut tx, None).await {
+        if let Err(problem) = call.execute(&mut tx, None).await {
             undo(tx).await;
             return Err(problem);
         }

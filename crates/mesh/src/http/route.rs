@@ -3,7 +3,7 @@
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 
-use axum::extract::{RawPathParams, Request, State};
+use axum::extract::{FromRequestParts, RawPathParams, Request, State};
 use axum::response::Response;
 use axum::routing::{MethodFilter, MethodRouter, on};
 use futures_util::FutureExt;
@@ -13,27 +13,28 @@ use tracing::Instrument;
 
 use super::backlog::Backlog;
 use super::call::Call;
+use super::erased::ErasedOperation;
 use super::idempotency::{Caller, Claim, Key};
 use super::operation::Operation;
 use super::record::Record;
 use super::secrets::{Input, Redacted};
 use super::shared::{self, Member};
 use super::wait::{self, Wait, Waiters};
-use super::{Path, Problem, RequestHead, Rerun, body, grouping, transaction};
+use super::{Problem, RequestHead, Rerun, body, grouping, transaction};
 use crate::Mesh;
 use crate::base::gathering::Gathering;
 use crate::base::queue::Overloaded;
 use crate::base::sharing::HandlerTime;
 
 /// The state that all requests to one route share.
-struct Route<O: Operation> {
-    operation: Arc<O>,
+struct Route {
+    operation: Arc<dyn ErasedOperation>,
     backlog: Backlog,
-    gathering: Gathering<Member<O>>,
+    gathering: Gathering<Member>,
     waiters: Arc<Waiters>,
 }
 
-impl<O: Operation> Route<O> {
+impl Route {
     fn is_backlogged(self: &Arc<Self>, mesh: &Mesh) -> bool {
         if self.backlog.begin_check(Instant::now()) {
             tokio::spawn(check_backlog(Arc::clone(self), mesh.clone()));
@@ -44,40 +45,36 @@ impl<O: Operation> Route<O> {
 
 /// A route that runs `operation` on `POST`.
 pub fn post<O: Operation>(operation: O) -> MethodRouter<Mesh> {
-    route(MethodFilter::POST, operation)
+    route(MethodFilter::POST, Arc::new(operation))
 }
 
 /// A route that runs `operation` on `PUT`.
 pub fn put<O: Operation>(operation: O) -> MethodRouter<Mesh> {
-    route(MethodFilter::PUT, operation)
+    route(MethodFilter::PUT, Arc::new(operation))
 }
 
-fn route<O: Operation>(method: MethodFilter, operation: O) -> MethodRouter<Mesh> {
+fn route(method: MethodFilter, operation: Arc<dyn ErasedOperation>) -> MethodRouter<Mesh> {
     let route = Arc::new(Route {
-        operation: Arc::new(operation),
+        operation,
         backlog: Backlog::default(),
         gathering: Gathering::new(shared::GROUP_MAX),
         waiters: Waiters::new(),
     });
-    on(method, move |State(mesh): State<Mesh>, Path(path): Path<O::Path>, raw: RawPathParams, request: Request| {
-        accept(Arc::clone(&route), mesh, path, raw, request)
-    })
+    on(method, move |State(mesh): State<Mesh>, request: Request| accept(Arc::clone(&route), mesh, request))
 }
 
-async fn accept<O: Operation>(
-    route: Arc<Route<O>>,
-    mesh: Mesh,
-    path: O::Path,
-    raw: RawPathParams,
-    request: Request,
-) -> Result<Response, Problem> {
-    let (parts, body) = request.into_parts();
+async fn accept(route: Arc<Route>, mesh: Mesh, request: Request) -> Result<Response, Problem> {
+    let declared = route.operation.declaration();
+    let (mut parts, body) = request.into_parts();
+    let parse_body = Arc::clone(&route.operation).parse_path(&mut parts).await?;
+    // Whatever this could reject, the path has rejected.
+    let raw = RawPathParams::from_request_parts(&mut parts, &()).await.map_err(Problem::internal)?;
     // Read the body first, so that a refusal leaves the connection usable.
     let bytes = body::read(body).await?;
     if let Some(rerun) = parts.extensions.get::<Rerun>() {
-        let body = body::parse(&parts.headers, &bytes)?.value;
+        let invocation = parse_body(&parts.headers, &bytes)?.value;
         // Boxed, so that the future of an ordinary request stays small.
-        return Box::pin(rerun.execute(&*route.operation, &mesh, path, body)).await;
+        return Box::pin(rerun.execute(declared.name, invocation, &mesh)).await;
     }
     if route.is_backlogged(&mesh) {
         return Err(Overloaded.into());
@@ -85,35 +82,35 @@ async fn accept<O: Operation>(
     let head = RequestHead(parts);
     let context = route.operation.context(&head)?;
     let parts = head.parts();
-    let wait = Wait::of::<O>(&parts.headers, &context);
+    let wait = Wait::of(&parts.headers, declared.wait, &context);
     let key = Key::from_headers(&parts.headers)?;
-    let body = body::parse::<O::Body>(&parts.headers, &bytes)?;
+    let body = parse_body(&parts.headers, &bytes)?;
     let parameters = raw.iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
     let input = Input { path: parameters, body: bytes[..].into() };
     let keyed = key.map(|key| (key, body.json.to_string()));
-    let redacted = Redacted::of::<O>(&input, body.json).map_err(Problem::internal)?;
+    let redacted = Redacted::of(&*route.operation, &input, body.json).map_err(Problem::internal)?;
     let claim = match keyed {
         Some((key, canonical)) => {
             let caller = Caller { parts, context: &context, name: route.operation.user(&head)? };
-            Some(Claim::new(O::NAME, key, caller, (&input.path, &canonical), redacted.as_ref()))
+            Some(Claim::new(declared.name, key, caller, (&input.path, &canonical), redacted.as_ref()))
         }
         None => None,
     };
     let recorded = redacted.as_ref().map_or(&input, |redacted| &redacted.input);
-    let record = (O::RECORDED && mesh.records_requests).then(|| Record::encode(parts, recorded));
+    let record = (declared.is_recorded && mesh.records_requests).then(|| Record::encode(parts, recorded));
     let record = record.transpose().map_err(Problem::internal)?;
     let root_id = mesh.context().clock.draw_id();
     let handler_time = HandlerTime::default();
-    let call = Call { path, body: body.value, context, claim, record, root_id, handler_time };
+    let call = Call { name: declared.name, invocation: body.value, context, claim, record, root_id, handler_time };
     let owned = (Arc::clone(&route), mesh.clone());
     let departure = CancellationToken::new();
     let _client = departure.clone().drop_guard();
     let settle = async move {
         let (route, mesh) = owned;
-        if O::SHARES_TRANSACTIONS && !mesh.context().runs_alone.contains(O::NAME) {
-            grouping::submit(&*route.operation, &route.gathering, &mesh, call, &departure).await
+        if declared.shares_transactions && !mesh.context().runs_alone.contains(declared.name) {
+            grouping::submit(&route.gathering, &mesh, call, &departure).await
         } else {
-            transaction::submit(&*route.operation, &mesh, &call, &departure).await
+            transaction::submit(&mesh, &call, &departure).await
         }
     };
     // The server drops a handler when its client disconnects. A transaction must not be dropped half-way, least of all
@@ -129,12 +126,12 @@ fn values_of(path: &RawPathParams, body: &[u8]) -> Vec<u8> {
     [parameters.to_string().as_bytes(), body].concat()
 }
 
-async fn check_backlog<O: Operation>(route: Arc<Route<O>>, mesh: Mesh) {
+async fn check_backlog(route: Arc<Route>, mesh: Mesh) {
     // Catch panics, or the backlog would never be checked again.
     let answer =
         AssertUnwindSafe(mesh.context().links.bound(route.operation.is_backlogged(mesh.pool()))).catch_unwind().await;
     if let Ok(Err(error)) = &answer {
-        tracing::warn!(operation = O::NAME, %error, "the backlog is unknown; requests are admitted");
+        tracing::warn!(operation = route.operation.declaration().name, %error, "the backlog is unknown; requests are admitted");
     }
     route.backlog.checked(Instant::now(), matches!(answer, Ok(Ok(true))));
 }

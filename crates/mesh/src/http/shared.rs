@@ -11,7 +11,6 @@ use tracing::{Instrument, Span};
 
 use super::call::{Call, undo};
 use super::idempotency::{self, Completed, KeyState, NewKey};
-use super::operation::Operation;
 use super::reply::Rendered;
 use super::{Problem, record};
 use crate::base::queue::Ticket;
@@ -25,8 +24,8 @@ use crate::{Mesh, Tx};
 pub(super) const GROUP_MAX: usize = 128;
 
 /// A request in a group.
-pub(super) struct Member<O: Operation> {
-    pub(super) call: Arc<Call<O>>,
+pub(super) struct Member {
+    pub(super) call: Arc<Call>,
     pub(super) ticket: Arc<Ticket>,
     pub(super) span: Span,
     pub(super) ended: oneshot::Sender<MemberEnd>,
@@ -45,14 +44,14 @@ pub(super) enum MemberEnd {
 }
 
 /// Runs the group, and returns the end of each member.
-pub(super) async fn run<O: Operation>(operation: &O, mesh: &Mesh, members: &[Member<O>]) -> Vec<MemberEnd> {
+pub(super) async fn run(operation: &'static str, mesh: &Mesh, members: &[Member]) -> Vec<MemberEnd> {
     let all_alone = || members.iter().map(|_| MemberEnd::RunAlone).collect();
     let Ok(mut tx) = mesh.begin_shared().await else { return all_alone() };
     let replies = match work(operation, &mut tx, members).await {
         Ok(replies) => replies,
         Err(problem) => {
             tracing::debug!(
-                operation = O::NAME,
+                operation,
                 status = problem.status().as_u16(),
                 "a shared transaction is rolled back; its requests run alone"
             );
@@ -65,9 +64,9 @@ pub(super) async fn run<O: Operation>(operation: &O, mesh: &Mesh, members: &[Mem
     if committed.is_ok() {
         failpoints::hit("api.after_commit_before_reply");
     }
-    let end = |(member, reply): (&Member<O>, Option<Outcome>)| match (&committed, reply, &member.call.claim) {
+    let end = |(member, reply): (&Member, Option<Outcome>)| match (&committed, reply, &member.call.claim) {
         (Ok(()), Some(reply), claim) => {
-            claim.iter().for_each(|_| metrics::idempotent_request(O::NAME, KeyState::FRESH));
+            claim.iter().for_each(|_| metrics::idempotent_request(operation, KeyState::FRESH));
             MemberEnd::Done(reply)
         }
         (Err(error), Some(Ok(_)), _) if is_outage(error) => MemberEnd::InDoubt,
@@ -77,14 +76,10 @@ pub(super) async fn run<O: Operation>(operation: &O, mesh: &Mesh, members: &[Mem
 }
 
 /// The reply to each request, or none where it has to run alone.
-async fn work<O: Operation>(
-    operation: &O,
-    tx: &mut Tx,
-    members: &[Member<O>],
-) -> Result<Vec<Option<Outcome>>, Problem> {
-    let keys = claim_keys(tx, members).await?;
+async fn work(operation: &'static str, tx: &mut Tx, members: &[Member]) -> Result<Vec<Option<Outcome>>, Problem> {
+    let keys = claim_keys(operation, tx, members).await?;
     let watchdog = tx.watch_handlers().await?;
-    let replies = execute_all(operation, tx, members, &keys, &watchdog).await;
+    let replies = execute_all(tx, members, &keys, &watchdog).await;
     watchdog.stop().await;
     let replies = replies?;
     let completed: Vec<_> = members
@@ -95,13 +90,13 @@ async fn work<O: Operation>(
             Some(Completed { claim, key, root_id: call.root_id, reply })
         })
         .collect();
-    idempotency::store(tx, O::NAME, &completed).await?;
+    idempotency::store(tx, operation, &completed).await?;
     record::store(tx).await?;
     Ok(replies)
 }
 
 /// The idempotency key of each request, if it is new. A second request with the same key counts as a repeat.
-async fn claim_keys<O: Operation>(tx: &mut Tx, members: &[Member<O>]) -> Result<Vec<Option<NewKey>>, Problem> {
+async fn claim_keys(operation: &'static str, tx: &mut Tx, members: &[Member]) -> Result<Vec<Option<NewKey>>, Problem> {
     let mut seen = HashSet::new();
     let (indexes, claims): (Vec<_>, Vec<_>) = members
         .iter()
@@ -110,7 +105,7 @@ async fn claim_keys<O: Operation>(tx: &mut Tx, members: &[Member<O>]) -> Result<
         .filter(|(_, claim)| seen.insert(&claim.key))
         .unzip();
     let mut keys = vec![None; members.len()];
-    for (index, state) in indexes.into_iter().zip(idempotency::claim(tx, O::NAME, &claims).await?) {
+    for (index, state) in indexes.into_iter().zip(idempotency::claim(tx, operation, &claims).await?) {
         if let KeyState::New(key) = state {
             keys[index] = Some(key);
         }
@@ -119,10 +114,9 @@ async fn claim_keys<O: Operation>(tx: &mut Tx, members: &[Member<O>]) -> Result<
 }
 
 /// Runs the requests that have no key or a new one, for as long as the transaction has room.
-async fn execute_all<O: Operation>(
-    operation: &O,
+async fn execute_all(
     tx: &mut Tx,
-    members: &[Member<O>],
+    members: &[Member],
     keys: &[Option<NewKey>],
     watchdog: &Watchdog,
 ) -> Result<Vec<Option<Outcome>>, Problem> {
@@ -137,8 +131,8 @@ async fn execute_all<O: Operation>(
             break;
         }
         let execution = async {
-            let interrupt = tx.begin_handler(O::NAME, Origin::root(call.root_id));
-            interrupt.guard(call.execute(operation, tx, key.as_ref())).await.map_err(Problem::internal)
+            let interrupt = tx.begin_handler(call.name, Origin::root(call.root_id));
+            interrupt.guard(call.execute(tx, key.as_ref())).await.map_err(Problem::internal)
         };
         let outcome = watchdog.wait_for(execution.instrument(span.clone())).await.ok_or_else(too_slow)??;
         tx.end_handler();

@@ -9,7 +9,6 @@ use tokio_util::sync::CancellationToken;
 
 use super::call::{Call, undo};
 use super::idempotency::{self, Claim, Completed, KeyState};
-use super::operation::Operation;
 use super::problem::Race;
 use super::reply::Rendered;
 use super::{Problem, record};
@@ -32,36 +31,31 @@ const PAUSES: Backoff = Backoff { first: Duration::from_millis(20), longest: Dur
 pub(super) const REPLAYED: HeaderName = HeaderName::from_static("idempotency-replayed");
 
 /// Waits in the queue, and then runs the request. `departure` is cancelled when its client has left.
-pub(super) async fn submit<O: Operation>(
-    operation: &O,
-    mesh: &Mesh,
-    call: &Call<O>,
-    departure: &CancellationToken,
-) -> Result<Response, Problem> {
+pub(super) async fn submit(mesh: &Mesh, call: &Call, departure: &CancellationToken) -> Result<Response, Problem> {
     let _slot = mesh.queue.admit(Work::Transaction, departure.cancelled()).await?;
-    settle(operation, mesh, call).await
+    settle(mesh, call).await
 }
 
 /// Runs a request that has a slot in the queue.
-pub(super) async fn settle<O: Operation>(operation: &O, mesh: &Mesh, call: &Call<O>) -> Result<Response, Problem> {
-    let settled = mesh.context().links.bound(run(operation, mesh, call).map(Ok)).await;
+pub(super) async fn settle(mesh: &Mesh, call: &Call) -> Result<Response, Problem> {
+    let settled = mesh.context().links.bound(run(mesh, call).map(Ok)).await;
     settled.unwrap_or_else(|error: sqlx::Error| Err(Problem::from(error).in_doubt()))
 }
 
 /// Runs the operation until it settles, or has lost too many races.
-async fn run<O: Operation>(operation: &O, mesh: &Mesh, call: &Call<O>) -> Result<Response, Problem> {
+async fn run(mesh: &Mesh, call: &Call) -> Result<Response, Problem> {
     let mut run = 1;
     let mut is_in_doubt = false;
     loop {
-        let ended = run_once(operation, mesh, call).await;
+        let ended = run_once(mesh, call).await;
         match ended.as_ref().err().and_then(Problem::race) {
             Some(Race::UnknownCommit) => is_in_doubt = true,
-            Some(Race::LockTimeout) => mesh.context().lock_waits.timed_out(O::NAME),
+            Some(Race::LockTimeout) => mesh.context().lock_waits.timed_out(call.name),
             _ => {}
         }
         match ended {
             Err(problem) if problem.race().is_some_and(|race| run < runs_max(race)) => {
-                tracing::debug!(operation = O::NAME, run, race = ?problem.race(), "running again");
+                tracing::debug!(operation = call.name, run, race = ?problem.race(), "running again");
                 tokio::time::sleep(clock::jittered(PAUSES.delay(run), &*mesh.context().clock)).await;
                 run += 1;
             }
@@ -80,9 +74,9 @@ fn runs_max(race: Race) -> u32 {
     }
 }
 
-async fn run_once<O: Operation>(operation: &O, mesh: &Mesh, call: &Call<O>) -> Result<Response, Problem> {
-    let mut tx = mesh.begin(O::NAME, call.root_id).await?;
-    match work(operation, &mut tx, call).await {
+async fn run_once(mesh: &Mesh, call: &Call) -> Result<Response, Problem> {
+    let mut tx = mesh.begin(call.name, call.root_id).await?;
+    match work(&mut tx, call).await {
         Ok(RequestWork::Done(reply)) => {
             failpoints::hit("api.before_commit");
             tx.commit().await.map_err(|error| not_committed(error, call.claim.as_ref()))?;
@@ -110,10 +104,10 @@ enum RequestWork {
     DoneBefore(Rendered),
 }
 
-async fn work<O: Operation>(operation: &O, tx: &mut Tx, call: &Call<O>) -> Result<RequestWork, Problem> {
-    let state = idempotency::claim(tx, O::NAME, call.claim.as_ref().as_slice()).await?.pop();
+async fn work(tx: &mut Tx, call: &Call) -> Result<RequestWork, Problem> {
+    let state = idempotency::claim(tx, call.name, call.claim.as_ref().as_slice()).await?.pop();
     if let Some(state) = &state {
-        metrics::idempotent_request(O::NAME, state.outcome());
+        metrics::idempotent_request(call.name, state.outcome());
     }
     let key = match state {
         None => None,
@@ -123,9 +117,9 @@ async fn work<O: Operation>(operation: &O, tx: &mut Tx, call: &Call<O>) -> Resul
         Some(KeyState::OtherRequest) => return Err(idempotency::reused()),
         Some(KeyState::Withheld) => return Err(idempotency::withheld()),
     };
-    let reply = call.execute(operation, tx, key.as_ref()).await?;
+    let reply = call.execute(tx, key.as_ref()).await?;
     if let (Some(claim), Some(key)) = (&call.claim, &key) {
-        idempotency::store(tx, O::NAME, &[Completed { claim, key, root_id: call.root_id, reply: &reply }]).await?;
+        idempotency::store(tx, call.name, &[Completed { claim, key, root_id: call.root_id, reply: &reply }]).await?;
     }
     record::store(tx).await?;
     Ok(RequestWork::Done(reply))

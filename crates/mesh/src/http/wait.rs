@@ -1,4 +1,4 @@
-//! `Prefer: wait=N` (RFC 7240): holds a committed request's response until [`Operation::outcome`] has a better one.
+//! `Prefer: wait=N` (RFC 7240): holds a committed request's response until [`Operation::outcome`](super::Operation::outcome) has a better one.
 
 mod prefer;
 mod waiters;
@@ -14,7 +14,7 @@ use tracing::Instrument;
 
 use super::Problem;
 use super::call::undo;
-use super::operation::Operation;
+use super::erased::ErasedOperation;
 use super::reply::{AWAITED_KEY, Rendered, Reply};
 use super::transaction::REPLAYED;
 use crate::Mesh;
@@ -35,16 +35,16 @@ pub(super) struct Wait {
 }
 
 impl Wait {
-    pub(super) fn of<O: Operation>(headers: &axum::http::HeaderMap, context: &FlowContext) -> Option<Self> {
+    pub(super) fn of(headers: &axum::http::HeaderMap, default: Duration, context: &FlowContext) -> Option<Self> {
         let preferred = prefer::wait_seconds(headers);
-        let wait = preferred.map(Duration::from_secs).unwrap_or(O::WAIT).min(Duration::from_secs(prefer::SECONDS_MAX));
+        let wait = preferred.map(Duration::from_secs).unwrap_or(default).min(Duration::from_secs(prefer::SECONDS_MAX));
         (!wait.is_zero()).then(|| Self { preferred, until: Instant::now() + wait, context: context.clone() })
     }
 
     /// Asks for the outcome whenever it may have changed. `None` when waiting is of no use.
-    async fn outcome<O: Operation>(
+    async fn outcome(
         &self,
-        operation: &Arc<O>,
+        operation: &Arc<dyn ErasedOperation>,
         waiters: &Arc<Waiters>,
         mesh: &Mesh,
         key: &str,
@@ -66,7 +66,7 @@ impl Wait {
                 Err(problem) if problem.status() == StatusCode::SERVICE_UNAVAILABLE => {}
                 Err(problem) => {
                     let error = for_log(&describe(&problem), &[], "");
-                    tracing::warn!(operation = O::NAME, %error, "the outcome cannot be read; the request gets its usual reply");
+                    tracing::warn!(operation = operation.declaration().name, %error, "the outcome cannot be read; the request gets its usual reply");
                     return None;
                 }
             }
@@ -75,8 +75,8 @@ impl Wait {
 }
 
 /// The outcome if the request waits and it comes in time, else `usual`. Never a server error, because the request is committed.
-pub(super) async fn respond<O: Operation>(
-    operation: &Arc<O>,
+pub(super) async fn respond(
+    operation: &Arc<dyn ErasedOperation>,
     waiters: &Arc<Waiters>,
     mesh: &Mesh,
     wait: Option<Wait>,
@@ -94,13 +94,13 @@ pub(super) async fn respond<O: Operation>(
     response
 }
 
-async fn read<O: Operation>(
-    operation: Arc<O>,
+async fn read(
+    operation: Arc<dyn ErasedOperation>,
     mesh: Mesh,
     key: String,
     context: FlowContext,
 ) -> Result<Option<Rendered>, Problem> {
-    let mut tx = mesh.begin(O::NAME, mesh.context().clock.draw_id()).await?;
+    let mut tx = mesh.begin(operation.declaration().name, mesh.context().clock.draw_id()).await?;
     tx.replace_context(context);
     let outcome = operation.outcome(&mut tx, &key).await;
     undo(tx).await;

@@ -16,6 +16,7 @@ use crate::base::errors::Refused;
 use crate::delivery::Registry;
 use crate::handler::mesh::Mesh;
 use crate::handler::saga::outline::SagaOutline;
+use crate::handler::timer;
 use crate::handler::tx::{Database, Worker};
 use crate::http;
 use crate::maintenance::janitor::{self, Janitor};
@@ -196,7 +197,9 @@ impl Backend for Service {
                 let marking = cron::mark_undeclared(pools.work.clone(), Arc::clone(context), crons);
                 lifecycle.spawn_essential("cron", soft.clone().run_until_cancelled_owned(marking));
             }
-            self.timers.into_iter().for_each(|start| start(&mesh));
+            for (timer, period) in self.timers {
+                timer::start(timer, period, &mesh);
+            }
             self.program_health.into_iter().for_each(|health| readiness::watch(health, context, lifecycle));
         }
         let routes = if *role == Role::Relay { axum::Router::new() } else { self.routes };

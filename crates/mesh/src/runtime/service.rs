@@ -29,7 +29,7 @@ use crate::handler::mesh::Mesh;
 use crate::handler::replayable::{ErasedReplay, Replay};
 use crate::handler::saga::outline::SagaOutline;
 use crate::handler::subscriber::{BatchSubscriber, Subscriber};
-use crate::handler::timer::{self, Timer};
+use crate::handler::timer::{ErasedTimer, Timer};
 use crate::http::secrets::DeclaredSecrets;
 use crate::http::{self, Operation};
 use crate::postgres::declaring::{DeclaredEvent, DeclaredEvents};
@@ -37,9 +37,6 @@ use crate::sidecar::handler::RemoteSubscriber;
 use crate::sidecar::handler::health::ProgramHealth;
 use crate::sidecar::http::RemoteOperations;
 use crate::store::postgres::SqlInbox;
-
-/// Starts a timer once the process runs.
-pub(crate) type TimerStart = Box<dyn FnOnce(&Mesh) + Send + Sync>;
 
 /// The builder of a service with a PostgreSQL database. Add subscribers, operations and timers, then call [`Service::main`].
 ///
@@ -67,7 +64,7 @@ pub struct Service {
     pub(crate) registry: Registry,
     pub(crate) routes: Router<Mesh>,
     pub(crate) openapi: Option<serde_json::Value>,
-    pub(crate) timers: Vec<TimerStart>,
+    pub(crate) timers: Vec<(Arc<dyn ErasedTimer>, Duration)>,
     #[cfg(feature = "cron")]
     pub(crate) crons: Vec<Arc<Cron>>,
     pub(crate) clock: SharedClock,
@@ -84,7 +81,6 @@ pub struct Service {
     pub(super) remote_offers: Vec<RemoteOffer>,
     /// The operations with [`Operation::ONLY_PUBLISHES`].
     pub(crate) only_publishing: Vec<&'static str>,
-    timer_names: Vec<&'static str>,
     pub(super) has_external_consumer: bool,
     pub(crate) remote_operations: Option<RemoteOperations>,
     /// Present in a sidecar that posts to its own program.
@@ -125,7 +121,6 @@ impl Service {
             secrets: HashMap::new(),
             remote_offers: Vec::new(),
             only_publishing: Vec::new(),
-            timer_names: Vec::new(),
             has_external_consumer: false,
             remote_operations: None,
             program_health: None,
@@ -224,14 +219,7 @@ impl Service {
     #[must_use]
     pub fn every<T: Timer>(mut self, period: Duration, timer: T) -> Self {
         self.declared.actions.push((T::NAME, T::PUBLISHES));
-        self.timer_names.push(T::NAME);
-        let timer = Arc::new(timer);
-        self.timers.push(Box::new(move |mesh: &Mesh| {
-            let lifecycle = mesh.lifecycle();
-            let ticks =
-                timer::run(timer, period, mesh.pool().clone(), Arc::clone(mesh.context()), lifecycle.soft().clone());
-            lifecycle.spawn_essential(T::NAME, ticks);
-        }));
+        self.timers.push((Arc::new(timer), period));
         self
     }
 
@@ -412,7 +400,7 @@ impl Service {
             makes_calls: self.registry.makes_calls(),
             secrets: self.secrets.clone(),
         };
-        replayer.timers = self.timer_names.iter().map(ToString::to_string).collect();
+        replayer.timers = self.timers.iter().map(|(timer, _)| timer.name().to_owned()).collect();
         if in_sandbox {
             replayer.routes = self.routes.clone().with_state(mesh.clone());
             replayer.remote.clone_from(&self.remote_operations);

@@ -335,7 +335,7 @@ impl TestBed {
     /// # Errors
     /// The tick's failure.
     pub async fn tick<T: Timer>(&self, timer: &Arc<T>) -> Result<Progress, Failure> {
-        timer::tick(Arc::clone(timer), self.pool().clone(), Arc::clone(self.mesh.context())).await
+        timer::tick(Arc::<T>::clone(timer), self.pool().clone(), Arc::clone(self.mesh.context())).await
     }
 }
 

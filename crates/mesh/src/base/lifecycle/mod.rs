@@ -12,6 +12,8 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 use std::{fmt, io};
 
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
@@ -86,6 +88,11 @@ impl Lifecycle {
     where
         F: Future<Output: Send> + Send + 'static,
     {
+        // Boxed, because tokio compiles its task machinery anew for each type of future.
+        self.supervise(name, task.map(drop).boxed());
+    }
+
+    fn supervise(&self, name: &'static str, task: BoxFuture<'static, ()>) {
         let running = self.spawn(name, task);
         let lifecycle = self.clone();
         tokio::spawn(async move {

@@ -8,7 +8,7 @@ use uuid::Uuid;
 
 use crate::handler::failure::Failure;
 use crate::handler::tx::Tx;
-use crate::outbox::schedule::{self, Due};
+use crate::outbox::schedule::Due;
 
 /// Collects the events that a [saga](macro@crate::saga)'s step publishes, schedules and cancels. They are committed with the
 /// new state, in this order. An event that [`Tx::publish`] refuses dead-letters the delivery, and the state stays as it was.
@@ -77,18 +77,20 @@ impl Effects {
         ids::derive_named(self.seed, "saga", label)
     }
 
-    pub(super) async fn apply(&self, tx: &mut Tx) -> Result<(), Failure> {
-        for effect in &self.list {
-            match effect {
-                Effect::Publish(event) => event.publish_in(tx)?,
-                Effect::StartFlow(event) => event.start_flow_in(tx)?,
-                Effect::Schedule(event, due) => event.schedule_in(tx, *due).await?,
-                Effect::Cancel(event_type, key) => {
-                    schedule::cancel(tx.connection().await?, &event_type.qualified_name(), key).await?;
+    pub(super) fn apply<'a>(&'a self, tx: &'a mut Tx) -> BoxFuture<'a, Result<(), Failure>> {
+        Box::pin(async move {
+            for effect in &self.list {
+                match effect {
+                    Effect::Publish(event) => event.publish_in(tx)?,
+                    Effect::StartFlow(event) => event.start_flow_in(tx)?,
+                    Effect::Schedule(event, due) => event.schedule_in(tx, *due).await?,
+                    Effect::Cancel(event_type, key) => {
+                        tx.cancel_of_type(event_type, key).await?;
+                    }
                 }
             }
-        }
-        Ok(())
+            Ok(())
+        })
     }
 }
 

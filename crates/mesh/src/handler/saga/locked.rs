@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 
 use anyhow::{Context, anyhow};
 use envelope::{KEY_BYTES_MAX, Metadata};
-use sqlx::PgConnection;
+use futures_util::future::BoxFuture;
 use uuid::Uuid;
 
 use super::codec::{self, StateError};
@@ -54,16 +54,20 @@ pub(crate) fn check_key(saga: &str, key: &str) -> Result<(), Failure> {
     Ok(())
 }
 
+// The futures are boxed, so that the statements are compiled here, and not with each service's steps.
 impl LockedRows {
-    pub(crate) async fn load(db: &mut PgConnection, saga: &str, keys: &[String]) -> Result<Self, Failure> {
-        keys.iter().try_for_each(|key| check_key(saga, key))?;
-        let rows = table::lock(db, saga, keys).await?;
-        let differing = keys.iter().zip(&rows).filter(|(key, row)| **key != row.key);
-        let respelled = differing.map(|(key, row)| (key.clone(), row.key.clone())).collect();
-        let created = rows.iter().filter(|row| row.state.is_none()).map(|row| row.key.clone()).collect();
-        let entries =
-            rows.into_iter().map(|row| (row.key.clone(), Entry { row, has_ended: false, flow: None })).collect();
-        Ok(Self { entries, created, respelled, found: Vec::new(), ended: Vec::new(), spared: Vec::new() })
+    pub(crate) fn load<'a>(tx: &'a mut Tx, saga: &'a str, keys: &'a [String]) -> BoxFuture<'a, Result<Self, Failure>> {
+        Box::pin(async move {
+            let db = tx.connection().await?;
+            keys.iter().try_for_each(|key| check_key(saga, key))?;
+            let rows = table::lock(db, saga, keys).await?;
+            let differing = keys.iter().zip(&rows).filter(|(key, row)| **key != row.key);
+            let respelled = differing.map(|(key, row)| (key.clone(), row.key.clone())).collect();
+            let created = rows.iter().filter(|row| row.state.is_none()).map(|row| row.key.clone()).collect();
+            let entries =
+                rows.into_iter().map(|row| (row.key.clone(), Entry { row, has_ended: false, flow: None })).collect();
+            Ok(Self { entries, created, respelled, found: Vec::new(), ended: Vec::new(), spared: Vec::new() })
+        })
     }
 
     fn stored_key<'a>(&'a self, key: &'a str) -> &'a str {
@@ -93,24 +97,39 @@ impl LockedRows {
         Ok(is_changed)
     }
 
-    pub(crate) async fn save(
+    pub(crate) fn save<'a>(
         self,
-        db: &mut PgConnection,
-        outline: &SagaOutline,
+        tx: &'a mut Tx,
+        outline: &'a SagaOutline,
         subscriber: &'static str,
-    ) -> sqlx::Result<()> {
-        let saga = outline.name;
-        if !self.ended.is_empty() {
-            table::cancel_scheduled(db, &outline.subscribers(), &self.ended, &self.spared).await?;
-        }
-        let (filled, blank): (Vec<_>, Vec<_>) = self.entries.values().partition(|entry| entry.row.state.is_some());
-        if !blank.is_empty() {
-            let keys: Vec<&str> = blank.iter().map(|entry| entry.row.key.as_str()).collect();
-            table::remove(db, saga, &keys).await?;
-        }
-        let keyed_by_field = outline.keyed_by_field();
-        let (rows, flows) = filled.iter().map(|entry| ((&entry.row, entry.has_ended), entry.flow)).unzip();
-        table::save(db, &Changes { saga, subscriber, keyed_by_field, rows, flows, found: &self.found }).await
+    ) -> BoxFuture<'a, sqlx::Result<()>> {
+        Box::pin(async move {
+            let db = tx.connection().await?;
+            let saga = outline.name;
+            if !self.ended.is_empty() {
+                table::cancel_scheduled(db, &outline.subscribers(), &self.ended, &self.spared).await?;
+            }
+            let (filled, blank): (Vec<_>, Vec<_>) = self.entries.values().partition(|entry| entry.row.state.is_some());
+            if !blank.is_empty() {
+                let keys: Vec<&str> = blank.iter().map(|entry| entry.row.key.as_str()).collect();
+                table::remove(db, saga, &keys).await?;
+            }
+            let keyed_by_field = outline.keyed_by_field();
+            let (rows, flows) = filled.iter().map(|entry| ((&entry.row, entry.has_ended), entry.flow)).unzip();
+            table::save(db, &Changes { saga, subscriber, keyed_by_field, rows, flows, found: &self.found }).await
+        })
+    }
+
+    /// Undoes [`LockedRows::load`] if no other SQL has followed, so that failed steps can leave a shared transaction.
+    fn abandon<'a>(self, tx: &'a mut Tx, saga: &'a str) -> BoxFuture<'a, sqlx::Result<()>> {
+        Box::pin(async move {
+            if tx.has_single_use() {
+                let created: Vec<&str> = self.created.iter().map(String::as_str).collect();
+                table::remove(tx.connection().await?, saga, &created).await?;
+                tx.forget_uses();
+            }
+            Ok(())
+        })
     }
 }
 
@@ -122,8 +141,8 @@ pub(super) struct Locked<S> {
 }
 
 impl<S: Saga> Locked<S> {
-    pub(super) async fn load(db: &mut PgConnection, keys: &[String]) -> Result<Self, Failure> {
-        Ok(Self { rows: LockedRows::load(db, S::NAME, keys).await?, decoded: HashMap::new() })
+    pub(super) async fn load(tx: &mut Tx, keys: &[String]) -> Result<Self, Failure> {
+        Ok(Self { rows: LockedRows::load(tx, S::NAME, keys).await?, decoded: HashMap::new() })
     }
 
     pub(super) fn take(&mut self, key: &str) -> Result<S, Failure> {
@@ -155,8 +174,6 @@ impl<S: Saga> Locked<S> {
     }
 
     /// Saves the states if the steps have succeeded, and passes their result on.
-    ///
-    /// After a failure it undoes [`Locked::load`] if no other SQL has followed, so that the steps can leave a shared transaction.
     pub(super) async fn finish<T>(
         self,
         tx: &mut Tx,
@@ -164,11 +181,9 @@ impl<S: Saga> Locked<S> {
         result: Result<T, Failure>,
     ) -> Result<T, Failure> {
         if result.is_ok() {
-            self.rows.save(tx.connection().await?, &SagaOutline::of::<S>(), subscriber).await?;
-        } else if tx.has_single_use() {
-            let created: Vec<&str> = self.rows.created.iter().map(String::as_str).collect();
-            table::remove(tx.connection().await?, S::NAME, &created).await?;
-            tx.forget_uses();
+            self.rows.save(tx, &SagaOutline::of::<S>(), subscriber).await?;
+        } else {
+            self.rows.abandon(tx, S::NAME).await?;
         }
         result
     }

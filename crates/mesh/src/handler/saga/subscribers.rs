@@ -22,7 +22,7 @@ impl<T: PureStep> BatchSubscriber for StepSubscriber<T> {
 
     async fn handle(&self, tx: &mut Tx, batch: &[Received<T::Event>]) -> Result<Vec<Handled>, Failure> {
         let keys: Vec<String> = batch.iter().map(|received| T::key(&received.event)).collect();
-        let mut locked = Locked::load(tx.connection().await?, &keys).await?;
+        let mut locked = Locked::load(tx, &keys).await?;
         let steps = async {
             let mut handled = Vec::with_capacity(batch.len());
             let is_shared = tx.cause().is_none();
@@ -55,7 +55,7 @@ impl<T: TxStep> Subscriber for StepSubscriber<T> {
 
     async fn handle(&self, tx: &mut Tx, received: Received<T::Event>) -> Result<Handled, Failure> {
         let key = T::key(&received.event);
-        let mut locked = Locked::load(tx.connection().await?, std::slice::from_ref(&key)).await?;
+        let mut locked = Locked::load(tx, std::slice::from_ref(&key)).await?;
         let step = async {
             let mut state = locked.take(&key)?;
             let handled = T::run(&mut state, tx, &received).await.map_err(|failure| locked.noted(&key, failure))?;

@@ -4,7 +4,7 @@ use std::ops::{Deref, DerefMut};
 
 use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
-use futures_util::{FutureExt, StreamExt, TryFutureExt, TryStreamExt};
+use futures_util::{StreamExt, TryFutureExt, TryStreamExt};
 use sqlx::error::BoxDynError;
 use sqlx::postgres::{PgArguments, PgQueryResult, PgRow, PgStatement, PgTypeInfo};
 use sqlx::{Describe, Either, Execute, Executor, PgConnection, Postgres, SqlStr};
@@ -12,7 +12,8 @@ use sqlx::{Describe, Either, Execute, Executor, PgConnection, Postgres, SqlStr};
 use super::Tx;
 use super::interrupt::Interrupt;
 
-/// A query that has been taken apart, because sqlx gives its text only in exchange for the query.
+/// A query that has been taken apart, because sqlx gives its text only in exchange for the query. With this one type, sqlx's
+/// protocol code is compiled here, and not again in the service's crate.
 struct Query {
     sql: SqlStr,
     statement: Option<PgStatement>,
@@ -61,6 +62,27 @@ impl Tx {
         self.send_deferred().await?;
         Ok((&mut self.inner, &self.interrupt))
     }
+
+    fn stream(&mut self, query: Query) -> BoxStream<'_, sqlx::Result<Either<PgQueryResult, PgRow>>> {
+        if self.sharing.is_none() {
+            return self.inner.fetch_many(query);
+        }
+        let results = async move {
+            let (connection, interrupt) = self.connection_for(&query.sql).await?;
+            Ok(connection.fetch_many(query).inspect_err(|error| interrupt.raise_for(error)))
+        };
+        results.try_flatten_stream().boxed()
+    }
+
+    fn first_row(&mut self, query: Query) -> BoxFuture<'_, sqlx::Result<Option<PgRow>>> {
+        if self.sharing.is_none() {
+            return self.inner.fetch_optional(query);
+        }
+        Box::pin(async move {
+            let (connection, interrupt) = self.connection_for(&query.sql).await?;
+            connection.fetch_optional(query).await.inspect_err(|error| interrupt.raise_for(error))
+        })
+    }
 }
 
 impl<'c> Executor<'c> for &'c mut Tx {
@@ -71,15 +93,7 @@ impl<'c> Executor<'c> for &'c mut Tx {
         'c: 'e,
         E: 'q + Execute<'q, Postgres>,
     {
-        if self.sharing.is_none() {
-            return self.inner.fetch_many(query);
-        }
-        let query = Query::of(query);
-        let results = async move {
-            let (connection, interrupt) = self.connection_for(&query.sql).await?;
-            Ok(connection.fetch_many(query).inspect_err(|error| interrupt.raise_for(error)))
-        };
-        results.try_flatten_stream().boxed()
+        self.stream(Query::of(query))
     }
 
     fn fetch_optional<'e, 'q: 'e, E>(self, query: E) -> BoxFuture<'e, sqlx::Result<Option<PgRow>>>
@@ -87,15 +101,7 @@ impl<'c> Executor<'c> for &'c mut Tx {
         'c: 'e,
         E: 'q + Execute<'q, Postgres>,
     {
-        if self.sharing.is_none() {
-            return self.inner.fetch_optional(query);
-        }
-        let query = Query::of(query);
-        let row = async move {
-            let (connection, interrupt) = self.connection_for(&query.sql).await?;
-            connection.fetch_optional(query).await.inspect_err(|error| interrupt.raise_for(error))
-        };
-        row.boxed()
+        self.first_row(Query::of(query))
     }
 
     fn prepare_with<'e>(self, sql: SqlStr, parameters: &'e [PgTypeInfo]) -> BoxFuture<'e, sqlx::Result<PgStatement>>

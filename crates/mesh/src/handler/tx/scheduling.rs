@@ -1,6 +1,7 @@
 //! Schedules events for later, and cancels them.
 
 use envelope::{Event, EventType, ids};
+use futures_util::future::BoxFuture;
 use time::OffsetDateTime;
 use uuid::Uuid;
 
@@ -72,9 +73,13 @@ impl Tx {
         let due = self.counted_from_start(due);
         // Insert now instead of at the commit, so that a later cancellation in this transaction finds the row.
         self.scheduled.push((id, waiting.metadata.key.clone()));
-        schedule::insert(self.connection().await?, waiting, due).await?;
+        self.insert_scheduled(waiting, due).await?;
         self.keep(Vec::new(), self.origin.seed());
         Ok(id)
+    }
+
+    fn insert_scheduled(&mut self, waiting: Waiting, due: Due) -> BoxFuture<'_, sqlx::Result<()>> {
+        Box::pin(async move { schedule::insert(self.connection().await?, waiting, due).await })
     }
 
     /// Counts a delay from the original time of a redo, or from a test's clock.
@@ -101,7 +106,15 @@ impl Tx {
     /// # Errors
     /// When the database fails.
     pub async fn cancel_scheduled<E: Event>(&mut self, key: &str) -> sqlx::Result<u64> {
-        schedule::cancel(self.connection().await?, &EventType::of::<E>().qualified_name(), key).await
+        self.cancel_of_type(&EventType::of::<E>(), key).await
+    }
+
+    pub(crate) fn cancel_of_type<'a>(
+        &'a mut self,
+        event_type: &'a EventType,
+        key: &'a str,
+    ) -> BoxFuture<'a, sqlx::Result<u64>> {
+        Box::pin(async move { schedule::cancel(self.connection().await?, &event_type.qualified_name(), key).await })
     }
 }
 

@@ -132,7 +132,7 @@ impl RemoteSaga {
         asked: Vec<Asked>,
     ) -> Result<Vec<Handled>, Failure> {
         let keys: Vec<String> = asked.iter().map(|it| it.read.key.clone()).collect();
-        let mut rows = LockedRows::load(tx.connection().await?, self.outline.name, &keys).await?;
+        let mut rows = LockedRows::load(tx, self.outline.name, &keys).await?;
         let mut handled = Vec::new();
         let mut changes = Vec::new();
         let is_shared = tx.cause().is_none();
@@ -157,7 +157,7 @@ impl RemoteSaga {
             });
         }
         changes::apply(tx.connection().await?, &mut changes).await?;
-        rows.save(tx.connection().await?, &self.outline, subscriber).await?;
+        rows.save(tx, &self.outline, subscriber).await?;
         Ok(handled)
     }
 
