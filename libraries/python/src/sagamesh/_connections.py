@@ -25,6 +25,8 @@ _BLOCKS = "_sagamesh_blocks"
 # A pipeline's generators only pass on the statements of cursors. SQLAlchemy rolls back when a flush fails, which ends
 # this batch, and says nothing against later ones.
 _HARMLESS_GENERATORS = ("BasePipeline.", "BaseConnection._rollback_gen")
+# Django 6.1 builds psycopg's compiled loader of `timestamptz` itself, and that has no frame of its own.
+_DRIVER_MODULES = ("psycopg.", "sagamesh.", "django.db.backends.postgresql.psycopg_any")
 
 _is_admitted: ContextVar[bool] = ContextVar("is_admitted", default=False)
 """Whether this task or thread is sending a statement that a screen has admitted."""
@@ -175,7 +177,7 @@ def _pgconn(db: Any) -> Any:
     state = db.__dict__
     if _SCREEN in state:
         module = sys._getframe(1).f_globals.get("__name__", "")
-        if not module.startswith(("psycopg.", "sagamesh.")):
+        if not module.startswith(_DRIVER_MODULES):
             state[_SCREEN].refuse("it takes the connection of libpq")
     try:
         return state["pgconn"]
