@@ -16,10 +16,10 @@
 //! | program | on the `PATH`, at least | conda-forge | Debian or Ubuntu | PyPI |
 //! |---|---|---|---|---|
 //! | PostgreSQL | 15 | 18.6 | yes | 18.6 |
-//! | PostgreSQL for TLS tests | 15, with TLS | 17.10 | yes | 17.10 |
+//! | PostgreSQL for TLS tests | 15, with TLS | 18.6 | yes | 17.10 |
 //! | nats-server | 2.14.6 | | | 2.15.1 |
-//! | Helm 3, Helm 4 | 3.17, any | 3.17.3, 4.2.0 | | 3.17.3, 4.3.1 |
-//! | kubectl | 1.29 | 1.34.3 | | 1.37.1 |
+//! | Helm 3, Helm 4 | 3.17, any | 3.17.3, 4.2.0 | | |
+//! | kubectl | 1.29 | 1.34.3 | | |
 //! | hadolint | 2.12 | | | 2.15.1 |
 //! | Node.js | 26 | 26.10.0 | | |
 //! | Chromium | 123 or newer, or Chrome | | Debian's `chromium-headless-shell` | |
@@ -57,8 +57,6 @@ mod pypi;
 #[cfg(feature = "tools")]
 mod python;
 mod release;
-#[cfg(feature = "tools")]
-mod rust;
 mod version;
 
 #[cfg(feature = "tools")]
@@ -78,8 +76,6 @@ use path_search::Found;
 use pypi::Package;
 #[cfg(feature = "tools")]
 pub use python::python_packages;
-#[cfg(feature = "tools")]
-pub use rust::rust_with_targets;
 pub use version::Version;
 
 /// The oldest PostgreSQL that is supported.
@@ -100,7 +96,6 @@ const POSTGRES_PINNED: Package<'_> = Package {
         "sudo apt-get install -y postgresql"
     }),
 };
-const POSTGRES_WITH_TLS_VERSION: &str = "17.10";
 /// The wheel of `POSTGRES_PINNED` was built without TLS.
 const POSTGRES_WITH_TLS: Package<'_> = Package {
     product: "PostgreSQL with TLS",
@@ -138,8 +133,8 @@ const NATS_SERVER_PINNED: Package<'_> = Package {
 /// The Python library behind the test mail server, and its dependencies.
 const SMTP_PINNED: [Package<'_>; 3] = [
     Package { product: "aiosmtpd", package: "aiosmtpd", version: "1.4.6", program: "smtp.py", remedy: None },
-    Package { product: "atpublic", package: "atpublic", version: "5.1", program: "__init__.py", remedy: None },
-    Package { product: "attrs", package: "attrs", version: "25.3.0", program: "__init__.py", remedy: None },
+    Package { product: "atpublic", package: "atpublic", version: "9.0.0", program: "__init__.py", remedy: None },
+    Package { product: "attrs", package: "attrs", version: "26.2.0", program: "__init__.py", remedy: None },
 ];
 
 /// The programs of one PostgreSQL installation.
@@ -176,7 +171,7 @@ pub async fn postgres() -> Result<PostgresPrograms> {
 pub async fn postgres_with_tls() -> Result<PostgresPrograms> {
     blocking(|| {
         let found = Found::unless_pinned(|| path_search::postgres_with_tls(POSTGRES_OLDEST));
-        postgres_or_install(found, &Forge { version: POSTGRES_WITH_TLS_VERSION, ..POSTGRES_FORGE }, &POSTGRES_WITH_TLS)
+        postgres_or_install(found, &POSTGRES_FORGE, &POSTGRES_WITH_TLS)
     })
     .await
 }

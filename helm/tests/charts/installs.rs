@@ -137,6 +137,19 @@ fn only_the_job_of_a_service_gets_the_deploy_user() {
 }
 
 #[test]
+fn the_chart_takes_the_values_of_sync_with_and_without_a_database() {
+    for (service, has_database) in [("orders", true), ("notifications", false)] {
+        let values = Values::new().file(&format!("helm/values/{service}.yaml")).release(service);
+        let text = helm().template("service", &values.set("image.tag=1,nats.url=nats://nats:4222")).unwrap().text;
+        assert!(text.contains(&format!("shop/{service}:")) && text.contains(&format!("{service}-nats")), "{text}");
+        assert_eq!(text.contains("MESH_DATABASE_URL"), has_database);
+        assert_eq!(text.contains("across_subscribers"), has_database);
+        assert_eq!(text.contains(&format!("path: nats/buckets/inbox_{service}.json")), !has_database);
+        assert!(text.contains(&format!("path: nats/consumers/{service}.json")), "{text}");
+    }
+}
+
+#[test]
 fn a_projects_trial_is_one_release_without_a_secret_of_the_operator() {
     let services = [("members", "examples/polyglot"), ("loyalty", "examples/loyalty")];
     let files = services.map(|(name, project)| format!("devStack.services.{name}={project}/helm/values/{name}.yaml"));

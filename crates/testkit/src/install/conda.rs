@@ -31,25 +31,20 @@ impl Origin for Forge<'_> {
     }
 
     fn install(&self, why: Option<&str>) -> Result<PathBuf> {
-        self.install_with(&[], why)
-    }
-}
-
-impl Forge<'_> {
-    /// Installs the package together with `companions` of the same version.
-    pub(super) fn install_with(&self, companions: &[String], why: Option<&str>) -> Result<PathBuf> {
         // An environment holds its own absolute path, so it cannot be renamed into place as other entries of the cache are.
         // It is made beside its entry, which is a link to it.
         let environment = std::path::absolute(cache::directory()?.join(format!("{}.env", self.name())))
             .map_err(Error::io("find the cache"))?;
         let place = cache::once(&self.name(), |partial| {
             origin::announce(&format!("{} {}", self.product, self.version), "conda-forge", why);
-            self.create(&environment, companions)?;
+            self.create(&environment)?;
             std::os::unix::fs::symlink(&environment, partial.join("env")).map_err(Error::io("link the environment"))
         })?;
         Ok(self.program_in(&place))
     }
+}
 
+impl Forge<'_> {
     fn name(&self) -> String {
         format!("conda-{}-{}", self.package, self.version)
     }
@@ -58,7 +53,7 @@ impl Forge<'_> {
         place.join("env/bin").join(self.program)
     }
 
-    fn create(&self, environment: &Path, companions: &[String]) -> Result<()> {
+    fn create(&self, environment: &Path) -> Result<()> {
         if environment.exists() {
             fs::remove_dir_all(environment).map_err(Error::io(format!("remove {}", environment.display())))?;
         }
@@ -71,7 +66,6 @@ impl Forge<'_> {
         create.args(["-c", r#"umask 022 && exec "$@""#, "sh"]).arg(installer);
         create.args(["create", "--yes", "--quiet", "--override-channels", "--channel", "conda-forge", "--prefix"]);
         create.arg(environment).arg(&requirement).env("CONDA_REGISTER_ENVS", "false");
-        create.args(companions.iter().map(|companion| format!("{companion}={}", self.version)));
         origin::run(&mut create).map_err(unavailable)?;
         let is_there = environment.join("bin").join(self.program).is_file();
         if is_there { Ok(()) } else { Err(unavailable(format!("it holds no {}", self.program))) }

@@ -35,7 +35,7 @@ pub(super) fn first(origins: &[&dyn Origin], why: Option<&str>) -> Result<PathBu
             Err(error) => failure = Some(error),
         }
     }
-    Err(failure.unwrap_or_else(|| Error::Unavailable("there is no micromamba, conda or apt-get here".to_owned())))
+    Err(failure.unwrap_or_else(|| Error::Unavailable("its installer, such as micromamba, is missing".to_owned())))
 }
 
 /// The one line that an installation prints.

@@ -9,13 +9,13 @@ use super::origin::{self, Origin, run};
 use super::{cache, entries, open_to_all};
 use crate::error::{Error, Result};
 
-/// The hashes of the servers' wheels, for every system that they are built for.
+/// The hashes of the programs' wheels. A server has one for every system that it is built for.
 const WHEELS: &str = include_str!("pypi/wheels.sha256");
 
 pub(super) const INSTALL_PIP: &str =
     if cfg!(target_os = "macos") { "brew install python" } else { "sudo apt-get install -y python3-pip" };
 
-/// One version of a server on PyPI.
+/// One version of a package on PyPI.
 pub(super) struct Package<'a> {
     /// The product's name in messages.
     pub(super) product: &'static str,
@@ -86,7 +86,7 @@ impl Package<'_> {
 }
 
 /// Downloads a wheel into an empty directory. Where hashes are given, pip refuses a file that has none of them.
-pub(super) fn download(requirement: &str, hashes: &[&str], directory: &Path) -> Result<PathBuf, String> {
+fn download(requirement: &str, hashes: &[&str], directory: &Path) -> Result<PathBuf, String> {
     let list = directory.join("requirements");
     let hashes: String = hashes.iter().map(|hash| format!(" --hash=sha256:{hash}")).collect();
     fs::write(&list, format!("{requirement}{hashes}\n")).map_err(|error| error.to_string())?;
@@ -105,4 +105,16 @@ fn find(root: &Path, name: &str) -> Option<PathBuf> {
     let (directories, files): (Vec<_>, Vec<_>) = entries(root).into_iter().partition(|path| path.is_dir());
     let here = files.into_iter().find(|file| file.file_name() == Some(OsStr::new(name)));
     here.or_else(|| directories.iter().find_map(|directory| find(directory, name)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_wheel_with_another_checksum_is_refused() {
+        let directory = tempfile::tempdir().unwrap();
+        let error = download("aiosmtpd==1.4.6", &[&"0".repeat(64)], directory.path()).unwrap_err();
+        assert!(error.starts_with("the wheel's SHA-256 ") && error.ends_with(" is not pinned"), "{error}");
+    }
 }
