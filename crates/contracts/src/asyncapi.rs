@@ -1,4 +1,4 @@
-//! Generates an AsyncAPI 3 document of a whole mesh.
+//! Generates AsyncAPI 3 documents, for a whole mesh or for one service.
 
 mod headers;
 
@@ -71,6 +71,26 @@ pub fn document<'a>(
         "operations": operations,
         "components": { "messages": messages, "schemas": { "headers": headers::schema() } },
     })
+}
+
+/// The AsyncAPI document of one service, with only the events that it publishes or consumes. Catalogue tools read a document as
+/// one application. `schemas` is as for [`document`].
+pub fn service_document<'a>(
+    service: &ServiceEntry,
+    schemas: impl IntoIterator<Item = (EventType, &'a Value)>,
+) -> Value {
+    let name = &service.service;
+    let consumes = |event_type: &EventType| {
+        let event = event_type.qualified_name();
+        service.reactions.iter().any(|reaction| reaction.on == event && reaction.majors.contains(&event_type.major))
+    };
+    let used = schemas.into_iter().filter(|(event_type, _)| event_type.domain == *name || consumes(event_type));
+    let mut document = document(name, used, std::slice::from_ref(service));
+    if let Value::Object(operations) = &mut document["operations"] {
+        // The events that it consumes are sent by their own services.
+        operations.retain(|id, _| id.starts_with(&format!("{name}.")));
+    }
+    document
 }
 
 fn channel(name: &str) -> Value {

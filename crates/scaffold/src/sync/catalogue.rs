@@ -1,4 +1,4 @@
-//! Generates `catalogue/`, `personal.json` and `asyncapi.json`.
+//! Generates `catalogue/`, `personal.json` and the AsyncAPI documents.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -8,9 +8,9 @@ use envelope::EventType;
 use project::Project;
 use project::catalogue::FLOWS;
 use project::contracts::files::{PERSONAL, Personal};
-use sagamesh_contracts::Roles;
 use sagamesh_contracts::catalogue::{Action, EventEntry, Reaction, ServiceEntry};
 use sagamesh_contracts::description::{ServiceDescription, SubscriberDescription};
+use sagamesh_contracts::{Roles, asyncapi};
 use serde_json::{Value, json};
 
 use super::plan::Plan;
@@ -48,6 +48,10 @@ pub(super) fn entries(
 
 pub(super) fn entry_path(project: &Project, service: &str) -> PathBuf {
     project.contracts.join("catalogue").join(format!("{service}.json"))
+}
+
+pub(super) fn asyncapi_path(project: &Project, service: &str) -> PathBuf {
+    project.contracts.join("asyncapi").join(format!("{service}.json"))
 }
 
 /// Merges a service's description into its entry. The code takes precedence, and hand-written parts that it does not cover are
@@ -156,7 +160,10 @@ pub(super) fn plan(
     let before: Value = plan.json(&path)?.unwrap_or_default();
     let title = before["info"]["title"].as_str().unwrap_or(&project.name);
     let schemas = schemas.iter().map(|(event_type, schema)| (event_type.clone(), schema));
-    plan.set_json(path, &sagamesh_contracts::asyncapi::document(title, schemas, entries))
+    for entry in entries {
+        plan.set_json(asyncapi_path(project, &entry.service), &asyncapi::service_document(entry, schemas.clone()))?;
+    }
+    plan.set_json(path, &asyncapi::document(title, schemas, entries))
 }
 
 /// Updates `personal.json`. Names are only added, because events with a personal field stay in the stream after the code changes.

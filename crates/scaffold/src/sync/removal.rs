@@ -16,7 +16,7 @@ use project::{FILE, Project};
 use sagamesh_contracts::Flow;
 use serde_json::{Map, Value, json};
 
-use super::catalogue::entry_path;
+use super::catalogue::{asyncapi_path, entry_path};
 use super::plan::Plan;
 use super::{helm, needs, roles, schemas};
 
@@ -74,10 +74,11 @@ pub(super) fn plan(plan: &mut Plan, project: &Project, typed: &[String]) -> anyh
     Ok(notes)
 }
 
-/// Removes a service's catalogue entry, needs, schemas and roles, and the flows that its events start.
+/// Removes a service's catalogue entry, AsyncAPI document, needs, schemas and roles, and the flows that its events start.
 fn contracts(plan: &mut Plan, project: &Project, name: &str) -> anyhow::Result<()> {
     let is_own = |event: &str| event.split_once('.').is_some_and(|(domain, _)| domain == name);
     plan.remove(entry_path(project, name));
+    plan.remove(asyncapi_path(project, name));
     roles::remove(plan, project, name)?;
     plan.files_below(&project.contracts.join("needs").join(name))?.into_iter().for_each(|path| plan.remove(path));
     for folder in listed(&project.contracts.join("schemas"))?.iter().filter(|path| path.is_dir()) {

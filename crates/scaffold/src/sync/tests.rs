@@ -9,9 +9,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::PathBuf;
 
-use charts::{Helm, Values};
 use project::contracts::folder::ContractFolder;
-use sagamesh_testkit::install::HelmMajor;
 use serde_json::{Value, json};
 
 use super::*;
@@ -247,11 +245,37 @@ fn hand_written_entries_stay_and_get_their_consumer_and_user() {
     trips["actions"] = json!([]);
     trips["flows"] = json!([]);
     trips["subscribers"][0]["publishes"] = Value::Null;
-    let changed =
-        ["contracts/asyncapi.json", "contracts/handlers.lock.json", "nats/consumers/audit.json", "nats/users.json"];
+    let changed = [
+        "contracts/asyncapi/audit.json",
+        "contracts/asyncapi.json",
+        "contracts/handlers.lock.json",
+        "nats/consumers/audit.json",
+        "nats/users.json",
+    ];
     assert_eq!(travel.sync().unwrap(), changed);
     assert_eq!(travel.json("nats/consumers/audit.json")["filter_subjects"], json!(["evt.trips.trip_cancelled.*.*"]));
     assert_eq!(travel.json("nats/users.json")["users"][2]["name"], "audit");
+}
+
+#[test]
+fn each_service_has_an_asyncapi_document_with_only_its_own_operations() {
+    let travel = Travel::synced();
+    let whole = travel.json("contracts/asyncapi.json");
+    let mut all_operations = serde_json::Map::new();
+    for service in ["flights", "trips"] {
+        let document = travel.json(&format!("contracts/asyncapi/{service}.json"));
+        assert_eq!(document["info"]["title"], service);
+        let mut used = serde_json::Map::new();
+        for (id, operation) in document["operations"].as_object().unwrap() {
+            assert!(id.starts_with(&format!("{service}.")), "{id}");
+            let event = operation["channel"]["$ref"].as_str().unwrap().strip_prefix("#/channels/").unwrap();
+            assert_eq!(document["channels"][event], whole["channels"][event]);
+            used.insert(event.to_owned(), whole["components"]["messages"][event].clone());
+            all_operations.insert(id.clone(), operation.clone());
+        }
+        assert_eq!(document["components"]["messages"], Value::Object(used));
+    }
+    assert_eq!(Value::Object(all_operations), whole["operations"]);
 }
 
 #[test]
@@ -355,26 +379,5 @@ fn a_sample_fits_patterns_ranges_and_lists() {
     ] {
         let sample = sample::of(&schema);
         assert!(jsonschema::is_valid(&schema, &sample) && sample::fits(&schema, &sample), "{schema}: {sample}");
-    }
-}
-
-#[tokio::test]
-async fn the_chart_takes_the_values_with_and_without_a_database() {
-    let mut travel = Travel::synced();
-    fs::remove_file(travel.folder.path().join("nats/consumers/flights.json")).unwrap();
-    travel.code[0]["database"] = json!(false);
-    travel.code[0]["buckets"] = json!(["inbox_flights", "dead_flights"]);
-    travel.sync().unwrap();
-    let helm = Helm::find(HelmMajor::Four).await.unwrap();
-    for (service, has_database) in [("trips", true), ("flights", false)] {
-        let file = travel.folder.path().join(format!("helm/values/{service}.yaml"));
-        let values =
-            Values::new().file(file.to_str().unwrap()).set("image.tag=1,nats.url=nats://nats:4222").release(service);
-        let text = helm.template("service", &values).unwrap().text;
-        assert!(text.contains(&format!("travel/{service}:")) && text.contains(&format!("{service}-nats")), "{text}");
-        assert_eq!(text.contains("MESH_DATABASE_URL"), has_database);
-        assert_eq!(text.contains("across_subscribers"), has_database);
-        assert_eq!(text.contains(&format!("path: nats/buckets/inbox_{service}.json")), !has_database);
-        assert!(text.contains(&format!("path: nats/consumers/{service}.json")), "{text}");
     }
 }

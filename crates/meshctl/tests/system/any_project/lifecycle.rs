@@ -77,7 +77,14 @@ async fn sync_names_the_command_that_removes_the_files_of_deleted_services() {
     assert!(world.expect(0, mine, command).await.err.contains("`traveller` is not masked any more"));
     world.expect(0, mine, "check --only generated").await;
 
-    for gone in ["contracts/catalogue", "contracts/needs", "contracts/asyncapi.json", "nats/consumers", "helm"] {
+    for gone in [
+        "contracts/catalogue",
+        "contracts/needs",
+        "contracts/asyncapi",
+        "contracts/asyncapi.json",
+        "nats/consumers",
+        "helm",
+    ] {
         assert!(!world.path(&format!("{mine}/{gone}")).exists(), "{gone}");
     }
     for (file, expected) in [
