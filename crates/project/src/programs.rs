@@ -151,18 +151,25 @@ fn launches(project: &Project, workspace: Option<&Workspace>) -> anyhow::Result<
     project.services.iter().map(|service| launch(service, std::slice::from_ref(&directory))).collect()
 }
 
-/// Finds a service's program as it is deployed, without Cargo: a binary is a release build, or on the `PATH`.
+/// Finds a service's program as it is deployed, without building it: a binary is a release build, or on the `PATH`.
 ///
 /// # Errors
 /// A usage error when it is in neither place.
-pub fn find_deployed(project: &Project, service: &Service) -> anyhow::Result<Launch> {
-    let given = ["CARGO_TARGET_DIR", "CARGO_BUILD_TARGET_DIR"].into_iter().find_map(std::env::var_os);
-    let target = given.unwrap_or_else(|| "target".into());
-    // A member of a workspace is built in the workspace's folder.
-    let workspaces = project.root.ancestors().skip(1).filter(|folder| folder.join("Cargo.toml").is_file());
-    let builds = std::iter::once(&*project.root).chain(workspaces).map(|folder| folder.join(&target).join("release"));
+pub async fn find_deployed(project: &Project, service: &Service) -> anyhow::Result<Launch> {
+    let Program::Cargo(_) = service.program else { return launch(service, &[]) };
+    // Otherwise rustup would first download the toolchain that the project names.
+    let targets = match Workspace::read(cargo(project).env("RUSTUP_AUTO_INSTALL", "0")).await {
+        Ok(workspace) => vec![workspace.target_directory],
+        // A server may have no Cargo. A member of a workspace is built in the workspace's folder.
+        Err(_) => {
+            let workspaces = project.root.ancestors().skip(1).filter(|folder| folder.join("Cargo.toml").is_file());
+            std::iter::once(&*project.root).chain(workspaces).map(|folder| folder.join("target")).collect()
+        }
+    };
     let path = std::env::var_os("PATH").unwrap_or_default();
-    launch(service, &Vec::from_iter(builds.chain(std::env::split_paths(&path))))
+    let builds = targets.iter().map(|target| target.join("release"));
+    let directories: Vec<_> = builds.chain(std::env::split_paths(&path)).collect();
+    launch(service, &directories)
 }
 
 /// A Cargo binary is taken from the first of `directories` that has it.
@@ -220,7 +227,11 @@ impl Workspace {
         if binaries(project).is_empty() || !has_manifest {
             return Ok(None);
         }
-        let listed = cargo(project).args(["metadata", "--no-deps", "--format-version", "1"]).output().await;
+        Self::read(&mut cargo(project)).await.map(Some)
+    }
+
+    async fn read(cargo: &mut Command) -> anyhow::Result<Self> {
+        let listed = cargo.args(["metadata", "--no-deps", "--format-version", "1"]).output().await;
         let listed = listed.context("cannot run cargo")?;
         anyhow::ensure!(listed.status.success(), "{}", String::from_utf8_lossy(&listed.stderr).trim_end());
         serde_json::from_slice(&listed.stdout).context("cannot read what `cargo metadata` printed")

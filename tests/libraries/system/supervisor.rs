@@ -183,7 +183,7 @@ async fn under_honcho_each_stop_drains_leaves_no_process_and_repeats_no_call() {
 
 #[tokio::test]
 async fn the_binary_of_a_workspace_is_killed_in_time_although_nobody_reads_its_log() {
-    let mut project = Project::without_cargo().env("MESH_DRAIN_SECONDS", "1").env("CARGO_TARGET_DIR", "target");
+    let mut project = Project::without_cargo().env("MESH_DRAIN_SECONDS", "1");
     project.write("Cargo.toml", "[workspace]\n");
     project.write("till/mesh.toml", "project.name = 'till'\nservices.till.database = false\n");
     project.write("target/release/till", "#!/bin/sh\ntrap '' TERM\necho $PPID > run.pid\ntouch started\nyes >&2\n");

@@ -49,7 +49,8 @@ pub(crate) struct Run {
 impl Run {
     pub(crate) async fn run(self, selection: &Selection) -> anyhow::Result<Outcome> {
         let project = selection.project()?.ok_or_else(no_project)?;
-        let ended = self.supervise(&programs::find_deployed(&project, project.service(&self.service)?)?).await;
+        let program = programs::find_deployed(&project, project.service(&self.service)?).await?;
+        let ended = self.supervise(&program).await;
         std::thread::spawn(exit_when_time_is_up);
         ended
     }

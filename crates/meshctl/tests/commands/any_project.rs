@@ -7,8 +7,11 @@ mod pull;
 mod repairs;
 mod subscribers;
 
+use std::fs::{self, Permissions};
+use std::os::unix::fs::PermissionsExt;
+
 use rig::travel::{OPERATOR, World};
-use rig::{each, run};
+use rig::{Project, each, run};
 use serde_json::{Value, json};
 
 #[tokio::test]
@@ -68,4 +71,21 @@ async fn without_a_project_or_mesh_a_command_asks_for_a_project() {
         let ran = run(world.command("elsewhere", line)).await;
         assert!(ran.code == 2 && ran.err.contains("name a project with --project"), "{line}: {ran:?}");
     }
+}
+
+#[tokio::test]
+async fn run_starts_the_release_build_in_the_target_directory_that_cargo_is_configured_with() {
+    let project = Project::new("depot");
+    project.write("Cargo.toml", "[package]\nname = 'depot'\nedition = '2024'\n");
+    project.write("src/main.rs", "fn main() {}\n");
+    project.write("mesh.toml", "project.name = 'depot'\nservices.depot.database = false\n");
+    project.write(".cargo/config.toml", "build.target-dir = 'out'\n");
+    for target in ["out", "target"] {
+        let program = format!("{target}/release/depot");
+        project.write(&program, &format!("#!/bin/sh\necho {target} > started\n"));
+        fs::set_permissions(project.root.join(program), Permissions::from_mode(0o755)).unwrap();
+    }
+    let mut run = project.meshctl("run depot");
+    let ran = run.env_remove("CARGO_TARGET_DIR").env_remove("CARGO_BUILD_TARGET_DIR").output().await.unwrap();
+    assert_eq!(project.read("started"), "out\n", "{ran:?}");
 }
