@@ -35,6 +35,9 @@ config:
     # The users that `meshctl secrets` prints, or that the chart `mesh` renders. The server reads it again when it changes.
     $include: ../mesh-users/users.conf
 container:
+  image:
+    # The default of that chart version is older than Sagamesh supports.
+    tag: 2.15.1-alpine
   merge:
     # The chart requests no resources, and such pods are evicted first.
     resources:

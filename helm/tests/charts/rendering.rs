@@ -166,6 +166,8 @@ fn values_for_the_official_nats_chart_are_durable_and_restricted() {
     let values: serde_json::Value = serde_saphyr::from_str(&text).unwrap();
     assert_eq!(values.pointer("/config/jetstream/merge/sync_interval").unwrap(), "always");
     assert_eq!(values.pointer("/config/cluster/replicas").unwrap(), 3);
+    let server: install::Version = values["container"]["image"]["tag"].as_str().unwrap().parse().unwrap();
+    assert!(server >= install::NATS_SERVER_OLDEST, "{server}");
     // Restarting the next server too early leaves the streams without a quorum.
     assert!(values.pointer("/statefulSet/merge/spec/minReadySeconds").unwrap().as_u64() >= Some(10));
     assert!(values.pointer("/container/merge/readinessProbe/initialDelaySeconds").unwrap().as_u64() >= Some(30));
