@@ -9,7 +9,8 @@ use serde_json::json;
 
 use super::{adopt, code_of_step, member, publishes_in_its_own_test, repository, sell, shell};
 
-const PNPM: &str = "pnpm@12.31.0";
+const PNPM: &str = "pnpm@12.32.0";
+const YARN_VERSION: &str = "4.19.0";
 const IGNORED: (&str, &str) = (".gitignore", "node_modules\ndist\n*.tgz\n");
 
 const SERVER: &str = r#"import express from "express";
@@ -54,7 +55,7 @@ async fn an_application_in_commonjs_that_tsc_compiles_under_npm() {
     let manifest = json!({
         "name": "store",
         "scripts": { "build": "tsc", "test": "node --test dist/server.test.js" },
-        "dependencies": { "express": "5.3.0" },
+        "dependencies": { "drizzle-orm": "0.35.3", "express": "5.3.0" },
         "devDependencies": { "@types/express": "5.0.6", "@types/node": "26.6.13", "typescript": "5.9.3" },
     });
     let options = json!({
@@ -73,6 +74,10 @@ async fn an_application_in_commonjs_that_tsc_compiles_under_npm() {
     let printed = adopt(&project, "store", "npm ci; npm run build; npm test").await;
     assert!(!project.read("package.json").contains("tsx"));
 
+    // An ORM that is too old matters only to its adapter.
+    let refusal = shell(&project, "! node --require sagamesh/drizzle --eval '' 2>&1").await;
+    assert!(refusal.contains("needs drizzle-orm 0.36.0 or newer, but 0.35.3 is installed"), "{refusal}");
+
     let mount = code_of_step(&printed, "and mount it:");
     project.replace("src/server.ts", "//MOUNT", &format!("import {{ service }} from './mesh-service';\n{mount}"));
     project.replace("mesh.toml", r#"["node", "dist/mesh-service.js"]"#, r#"["node", "dist/server.js"]"#);
@@ -84,6 +89,25 @@ async fn an_application_in_commonjs_that_tsc_compiles_under_npm() {
     // Its `sync` compiles the new code, and the type of the other team's event.
     project.expect(0, "new subscriber count --service store --on bank.charged --key sale").await;
     assert!(project.read("dist/mesh-events.js").contains("bank.charged"));
+}
+
+#[tokio::test]
+async fn a_fresh_clone_under_the_plug_and_play_of_yarn() {
+    let manifest = json!({ "name": "till", "packageManager": format!("yarn@{YARN_VERSION}") });
+    let project = repository(&[("package.json", &manifest.to_string()), ("yarn.lock", "")]);
+    add_node(&project).await;
+    shell(&project, &format!("npm install --global --prefix .. @yarnpkg/cli-dist@{YARN_VERSION}")).await;
+    // Yarn does not read the settings of npm.
+    let registry = shell(&project, "npm config get registry").await;
+    let cache = project.home.path().join("yarn");
+    let project = project
+        .env("YARN_NPM_REGISTRY_SERVER", registry.trim())
+        .env("YARN_GLOBAL_FOLDER", cache)
+        .env("YARN_ENABLE_TELEMETRY", "0");
+
+    let printed = project.expect(0, "init .").await.out;
+    assert!(printed.contains("  meshctl sync\n\nThese steps are left"), "{printed}");
+    assert!(project.root.join(".pnp.cjs").exists());
 }
 
 #[tokio::test]

@@ -30,6 +30,9 @@ const ADAPTERS: [(&str, &str, &str); 3] = [
 const MOUNTS: [(&str, &str, &str); 2] =
     [("express", "middleware", "app.use"), ("fastify", "plugin", "await app.register")];
 
+/// Node.js alone cannot run an application's sources if they have decorators, enums or imports without an extension.
+const TSX: &str = "tsx@4.23.18";
+
 /// The application's `package.json`.
 struct Manifest(Value);
 
@@ -46,7 +49,7 @@ pub(super) fn adopt(
     let folder = sources::folder(application);
     let [file, types] = ["mesh-service.ts", "mesh-events.ts"].map(|it| folder.join(it).to_string_lossy().into_owned());
     changes.create(&file, manifest.code(service));
-    let node = manager.as_ref().map_or(&["node"][..], Manager::node);
+    let node = manager.as_ref().map_or(&["node"][..], |manager| manager.node);
     let on_tsx = commands(node, &["--import", "tsx", &file]);
     let keys = format!("{on_tsx}{SUBSCRIBERS}types = {}\n", toml::Value::from(types));
     let report = application.write(changes, service, &keys)?;
@@ -55,7 +58,7 @@ pub(super) fn adopt(
     packages.extend(manifest.missing(&["pg", "zod"])?);
     let has_types = application.has("tsconfig.json");
     let declarations = if has_types { manifest.missing(&["@types/pg"])? } else { Vec::new() };
-    let tsx = manifest.missing(&["tsx"])?;
+    let tsx = if manifest.has("tsx") { Vec::new() } else { vec![TSX.to_owned()] };
     if let Some(manager) = &manager {
         let add = |progress: &mut Progress, purpose: &str, is_dev: bool, packages: &[String]| {
             if !packages.is_empty() {
@@ -110,7 +113,7 @@ fn compile(application: &Application, manager: &Manager, has_build: bool, progre
     progress.run("Build the application", &build);
     // tsc also writes its output when it reports errors.
     let compiled = sources::only_file(&application.root, "mesh-service.js")?;
-    Some(command("build", &build, &[]) + &commands(manager.node(), &[&compiled]))
+    Some(command("build", &build, &[]) + &commands(manager.node, &[&compiled]))
 }
 
 impl Manifest {

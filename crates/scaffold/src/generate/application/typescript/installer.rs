@@ -6,6 +6,7 @@ use serde_json::Value;
 
 use super::json_at;
 use crate::generate::application::Application;
+use crate::generate::application::progress::output_of;
 
 /// Each lock file with its manager.
 const LOCK_FILES: [(&str, &str); 6] = [
@@ -22,6 +23,8 @@ pub(super) struct Manager {
     pub(super) program: &'static str,
     /// The folder of its lock file.
     pub(super) workspace: PathBuf,
+    /// The command of Node.js. Under Yarn's Plug'n'Play, it finds no package by itself.
+    pub(super) node: &'static [&'static str],
 }
 
 impl Manager {
@@ -31,7 +34,8 @@ impl Manager {
         folders.retain(|folder| *folder == application.root || is_workspace(folder));
         let (folder, names) = folders.into_iter().map(|it| (it, named_in(it))).find(|(_, names)| !names.is_empty())?;
         let program = ["npm", "pnpm", "yarn"].into_iter().find(|known| names.iter().all(|name| name == known))?;
-        Some(Self { program, workspace: folder.to_owned() })
+        let node: &[&str] = if program == "yarn" && uses_plug_and_play(folder) { &["yarn", "node"] } else { &["node"] };
+        Some(Self { program, workspace: folder.to_owned(), node })
     }
 
     /// The command that adds packages.
@@ -47,11 +51,11 @@ impl Manager {
         words.extend(packages.iter().map(String::as_str));
         words
     }
+}
 
-    /// The command of Node.js. Under Yarn's Plug'n'Play, it finds no package by itself.
-    pub(super) fn node(&self) -> &'static [&'static str] {
-        if self.program == "yarn" && self.workspace.join(".pnp.cjs").exists() { &["yarn", "node"] } else { &["node"] }
-    }
+/// Asks Yarn, because a fresh clone has no file that shows its linker.
+fn uses_plug_and_play(workspace: &Path) -> bool {
+    output_of(workspace, "yarn", &["config", "get", "nodeLinker"]).is_some_and(|linker| linker.trim() == "pnp")
 }
 
 fn is_workspace(folder: &Path) -> bool {
