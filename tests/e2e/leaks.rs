@@ -29,8 +29,8 @@ subscribers = "subscribers.toml"
 
 [services.typescript]
 directory = "typescript"
-command = ["node", "--import", "tsx", "tests/probe/leaky.ts"]
-describe = ["node", "--import", "tsx", "tests/probe/leaky.ts", "describe"]
+command = ["node", "tests/probe/leaky.ts"]
+describe = ["node", "tests/probe/leaky.ts", "describe"]
 subscribers = "subscribers.toml"
 
 [services.rust]

@@ -110,6 +110,8 @@ fn essentials(root: &Path) -> BTreeMap<String, String> {
         } else if ends_with(&["Cargo.toml"]) {
             let code = text.lines().filter_map(|line| line.split("# ").next());
             code.map(without_lowest_version).collect::<String>().replace(' ', "")
+        } else if ends_with(&["package.json"]) {
+            text.lines().map(without_lowest_version).collect()
         } else if ends_with(&[".py", ".ts", ".rs", ".sql", ".jsonl", ".md", ".lock"]) {
             String::new()
         } else {
@@ -118,6 +120,21 @@ fn essentials(root: &Path) -> BTreeMap<String, String> {
         Some((name, text))
     };
     files(root).into_iter().filter_map(essential).collect()
+}
+
+/// The project's own code may need tsx, so only its team can remove that, as the guide to TypeScript describes.
+async fn keeps_tsx_until_it_is_removed(project: &Project) {
+    let manifest = project.read("mesh.toml");
+    project.expect(0, "new service cars --no-sync").await;
+    assert!(project.read("mesh.toml").contains(r#"command = ["node", "--import", "tsx", "cars.ts"]"#));
+    succeeds(project, &project.root, "rm cars.ts cars.sql").await;
+
+    project.write("mesh.toml", &manifest.replace(r#""--import", "tsx", "#, ""));
+    project.replace("package.json", "    \"tsx\": \"4.23.18\",\n", "");
+    project.replace("package.json", "--import tsx ", "");
+    project.replace("Dockerfile", "--import tsx ", "");
+    let options = "\"erasableSyntaxOnly\": true,\n    \"verbatimModuleSyntax\": true,\n    \"skipLibCheck\"";
+    project.replace("tsconfig.json", "\"skipLibCheck\"", options);
 }
 
 #[tokio::test]
@@ -134,6 +151,9 @@ async fn a_project_of_the_release_becomes_like_a_new_one() {
         let project = unpack(language).await;
         let report = upgrade(&project, &format!("--mesh {REPOSITORY}#today")).await;
         assert!(each(&report["by_hand"], "path").is_empty(), "{report:#}");
+        if language == "typescript" {
+            keeps_tsx_until_it_is_removed(&project).await;
+        }
         let upgraded = essentials(&project.root);
         let expected = essentials(&new.root.join(language).join("travel"));
         for name in expected.keys().chain(upgraded.keys()) {
@@ -160,7 +180,7 @@ async fn an_upgrade_ends_with_a_sync_on_the_new_library() {
 #[tokio::test]
 async fn edits_and_line_endings_are_kept_and_a_skipped_step_is_offered_again() {
     let project = unpack("python").await;
-    project.replace("Dockerfile", "WORKDIR /app\n", "RUN ours\nWORKDIR /app\n");
+    project.replace("Dockerfile", "USER ", "RUN ours\nUSER ");
     let requirements = format!("\u{feff}{}stripe==1\n", project.read("requirements.txt")).replace('\n', "\r\n");
     project.write("requirements.txt", &requirements);
     project.write(".gitignore", "!.env.defaults\n");

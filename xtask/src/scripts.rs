@@ -123,7 +123,7 @@ fn typescript_library(runtime: &Runtime, tree: &Tree, copies: &Path) -> anyhow::
     copy(tree, CHAOS_SHOPS, &folder)?;
     link_dependencies(runtime, tree, TYPESCRIPT_LIBRARY, &folder)?;
     let eslint = link_dependencies(runtime, tree, LINT, &lint)?.join("eslint/bin/eslint.js");
-    tree::run(Command::new(&node).args(["--import", "tsx", "scripts/generate.ts"]).current_dir(&folder))?;
+    tree::run(Command::new(&node).arg("scripts/generate.ts").current_dir(&folder))?;
     tree::run(Command::new(&node).arg("node_modules/typescript/bin/tsc").current_dir(&folder))?;
     let mut command = Command::new(&node);
     tree::run(

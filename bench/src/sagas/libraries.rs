@@ -19,7 +19,7 @@ use super::system::{NODE_FLAG, finish, meshctl};
 
 const CHECKOUT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
 /// The dependencies of a new project in TypeScript, besides the library.
-const NODE_PACKAGES: [&str; 3] = ["pg", "tsx", "zod"];
+const NODE_PACKAGES: [&str; 2] = ["pg", "zod"];
 
 /// How the programs of a language are started.
 struct Runtime {
@@ -65,7 +65,7 @@ pub(super) async fn install(systems: &[Kind]) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Takes the package that a new project gets, since `tsx` would compile the library's source to slower code.
+/// Takes the package that a new project gets.
 async fn typescript(folder: &Path) -> anyhow::Result<Runtime> {
     let read = |file: &str| fs::read_to_string(Path::new(CHECKOUT).join("libraries/typescript").join(file));
     let packages = install::node_packages(&read("package.json")?, &read("package-lock.json")?).await?;
@@ -81,7 +81,7 @@ async fn typescript(folder: &Path) -> anyhow::Result<Runtime> {
     fs::write(folder.join("package.json"), json!({ "type": "module" }).to_string())?;
     Ok(Runtime {
         sources: "bench/libraries/typescript",
-        command: vec![node.display().to_string(), NODE_FLAG.to_owned(), "--import".to_owned(), "tsx".to_owned()],
+        command: vec![node.display().to_string(), NODE_FLAG.to_owned()],
         extension: "ts",
         env: vec![("NODE_ENV", "production".to_owned())],
     })

@@ -108,7 +108,7 @@ fn the_hook_migrates_the_schema_mesh_before_the_tables_of_the_program() {
     let rendering = members(&["migrations.mode=hook", "provisioning.enabled=false"]);
     let pod = rendering.manifest.of("Job")[0].pod();
     assert_eq!(pod["initContainers"][0]["args"], json!(["migrate"]));
-    assert_eq!(pod["containers"][0]["command"], json!(["node", "--import", "tsx", "migrate.ts"]));
+    assert_eq!(pod["containers"][0]["command"], json!(["node", "migrate.ts"]));
     assert_eq!(pod["containers"][0]["volumeMounts"][0]["name"], pod["volumes"][0]["name"]);
 }
 

@@ -24,7 +24,7 @@ import { event, Reject, Reply, type Database, type Delivery } from "../src/index
 import { withTicket } from "../src/testing/ticket.ts";
 import { posted, postgresError, send, stopClock } from "./harness.ts";
 import { link } from "./link.ts";
-import { ORMS, type Orm } from "./orms.ts";
+import { ALL_ORMS, ORMS, type Orm } from "./orms.ts";
 import { startServer } from "./server.ts";
 
 const id = z.object({ id: z.string() });
@@ -69,7 +69,7 @@ async function bench(name: string, connect: (options: pg.PoolConfig) => Orm<unkn
 }
 
 const pipelined = (options: pg.PoolConfig) => ORMS.pg({ ...options, pipeline: true });
-const benches = await Promise.all(Object.entries({ ...ORMS, pipelined }).map(([name, open]) => bench(name, open)));
+const benches = await Promise.all(Object.entries({ ...ALL_ORMS, pipelined }).map(([name, open]) => bench(name, open)));
 
 function each(title: string, check: (bench: (typeof benches)[number]) => Promise<unknown>) {
   return test(title, { concurrency: true, timeout: 300_000 }, async (t) => {

@@ -20,7 +20,7 @@ import { event, Problem, Reject, type Database, type RequestTx, type Tx } from "
 import { RequestQueue, type Waiter } from "../src/queue.ts";
 import { withTicket } from "../src/testing/ticket.ts";
 import { posted, send, stopClock } from "./harness.ts";
-import { ORMS, type Orm } from "./orms.ts";
+import { ALL_ORMS, ORMS, type Orm } from "./orms.ts";
 import { startServer } from "./server.ts";
 
 const id = z.object({ id: z.string() });
@@ -34,11 +34,11 @@ stopClock(() => now);
 const server = await startServer();
 const direct = new pg.Pool({ connectionString: server.url });
 await direct.query("create table note (id text)");
-const connecting = Object.entries(ORMS).map(async ([name, open]) => [
+const connecting = Object.entries(ALL_ORMS).map(async ([name, open]) => [
   name,
   await open({ connectionString: server.url }),
 ]);
-const orms = Object.fromEntries(await Promise.all(connecting)) as Record<keyof typeof ORMS, Orm<unknown>>;
+const orms = Object.fromEntries(await Promise.all(connecting)) as Record<keyof typeof ALL_ORMS, Orm<unknown>>;
 
 const user = new AsyncLocalStorage<string>();
 const ids = (count: number) => Array.from({ length: count }, () => randomUUID());

@@ -1,5 +1,7 @@
 // The adapters behind one face.
 
+import { createRequire, registerHooks } from "node:module";
+
 import { PrismaPg } from "@prisma/adapter-pg";
 import { sql } from "drizzle-orm";
 import { drizzle as connect } from "drizzle-orm/node-postgres";
@@ -72,6 +74,46 @@ function onDrizzle(source: Source) {
   });
 }
 
+/** Drizzle 1.0 is installed under another name, so a second copy of the adapter is pointed to that. */
+async function onDrizzle1(source: Source) {
+  const hooks = registerHooks({
+    resolve: (name, context, next) => next(name === "drizzle-orm" ? "drizzle-orm-1" : name, context),
+  });
+  const copy = "../src/adapters/drizzle.ts?1.0";
+  type Adapter = { drizzle<Db>(client: { transaction(work: (db: Db) => Promise<unknown>): unknown }): Database<Db> };
+  const adapter: Adapter = await import(copy).finally(() => hooks.deregister());
+  const { sql } = await import("drizzle-orm-1");
+  const { drizzle: connect } = await import("drizzle-orm-1/node-postgres");
+  const client = connect({ client: source instanceof pg.Pool ? source : new pg.Pool(source) });
+  return erased({
+    database: adapter.drizzle(client),
+    client: client as never,
+    transactionMethod: [client, "transaction"],
+    statement: (db, text, ...values) =>
+      db.execute(values.length > 0 ? sql`${sql.raw(text)} -- ${values}` : sql.raw(text)),
+    savepoint: (db, work) => db.transaction(work),
+    own: (work, isolationLevel) => client.transaction(work, isolationLevel && { isolationLevel }),
+  });
+}
+
+async function onPrisma8(source: Source) {
+  const { connect } = await import("./prisma8.ts");
+  const { client, database } = connect(source instanceof pg.Pool ? source : new pg.Pool(source));
+  await database.inspect?.(async () => undefined);
+  return erased({
+    database,
+    client: client as never,
+    transactionMethod: [client, "transaction"],
+    statement(db, text, ...values) {
+      const strings = values.length > 0 ? [`${text} -- `, ...values.map(() => " ")] : [text];
+      const statement = db.raw.sql(Object.assign(strings, { raw: strings }), ...(values as number[]));
+      return { then: (ok, failed) => db.execute(statement.affectedCount().build()).then(ok, failed) };
+    },
+    savepoint: (db, work) => db.transaction(work),
+    own: (work, level) => client.transaction(work, { isolationLevel: level && PRISMA_LEVELS[level] }),
+  });
+}
+
 async function onPrisma(source: Source) {
   const client = new PrismaClient({ adapter: new PrismaPg(source) }).$extends({});
   // The library has to find a pool that Prisma has made before.
@@ -109,3 +151,9 @@ async function onTypeorm(source: Source) {
 }
 
 export const ORMS = { pg: onPg, drizzle: onDrizzle, prisma: onPrisma, typeorm: onTypeorm };
+
+/** Prisma 8 needs node-postgres 8.22, and `cargo xtask oldest` installs an older one. */
+export const HAS_PRISMA_8 = Number(createRequire(import.meta.url)("pg/package.json").version.split(".")[1]) >= 22;
+
+/** With the other major versions, for the tests that depend on how an ORM uses its pool. They take long to load. */
+export const ALL_ORMS = { ...ORMS, drizzle1: onDrizzle1, ...(HAS_PRISMA_8 && { prisma8: onPrisma8 }) };

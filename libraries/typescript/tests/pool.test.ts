@@ -19,7 +19,7 @@ import * as sagamesh from "../src/index.ts";
 import { event, outsideTransaction, type Database, type Delivery, type JoinOptions } from "../src/index.ts";
 import { withTicket } from "../src/testing/ticket.ts";
 import { posted, send, stopClock } from "./harness.ts";
-import { ORMS } from "./orms.ts";
+import { ALL_ORMS, HAS_PRISMA_8, ORMS } from "./orms.ts";
 import { PrismaClient } from "./probe/prisma/client/client.ts";
 import { startServer } from "./server.ts";
 
@@ -94,7 +94,7 @@ function sharedQueue() {
     });
 }
 
-for (const [name, connect] of Object.entries(ORMS)) {
+for (const [name, connect] of Object.entries(ALL_ORMS)) {
   const { database, client, statement, savepoint, own } = await connect({ connectionString: server.url, max: 1 });
   const unjoined = bench(database);
   const { service, deliver, assertFails, assertSucceeds } = bench(database, JOINED);
@@ -163,7 +163,9 @@ for (const [name, connect] of Object.entries(ORMS)) {
       });
       await assert.rejects(check("false"));
       await assert.rejects(own((db) => write("failed", db).then(() => check("false", db))));
-      await own((db) => write("swallowed", db).then(() => check("false", db).catch(Boolean)));
+      const swallowed = own((db) => write("swallowed", db).then(() => check("false", db).catch(Boolean)));
+      // Only Prisma 8 reports a commit that PostgreSQL has answered with a rollback.
+      await (name === "prisma8" ? assert.rejects(swallowed) : swallowed);
       await own(async (db) => {
         await savepoint(db, (inner) => write("undone", inner).then(failure)).catch(Boolean);
         await publisher.within(db, ({ publish }) => publish(Done, { id: "publisher" }));
@@ -326,6 +328,38 @@ await test("Prisma's models join, and a stranger's query of the same tick does n
     assert.deepEqual(await keys(), ["stranger", "stranger"]);
   }
 });
+
+if (HAS_PRISMA_8) {
+  const { default: postgres } = await import("@prisma/orm-postgres/runtime");
+  const { contract } = await import("./prisma8.ts");
+
+  await test("the models of Prisma 8 work on the pool that it makes, from the first statement on", async (t) => {
+    const client = postgres({ contract, url: server.url, transactionOptions: { timeout: 1 } });
+    const database = prisma(client);
+    t.after(() => database.close());
+    const add = (db: unknown, key: string) => (db as typeof client).orm.public.ProbeRow.create({ key, note: "" });
+    const { deliver, assertSucceeds, assertFails } = bench(database);
+
+    await assertSucceeds(({ db }) => add(db, "first"));
+    const batch = await deliver(({ db }) => add(db, "second"), ({ db }) => add(db, "third"));
+    assert.equal(batch.body.handler_ms.length, 2);
+    await assertFails(() => add(client, "refused"), WAYS_OUT);
+    await bench(database, JOINED).assertFails(() => add(client, "undone").then(failure), /no stock/);
+    await bench(database, JOINED).assertSucceeds(() => add(client, "joined"));
+    const { rows } = await direct.query("delete from probe_row returning key");
+    assert.deepEqual(rows.map(({ key }) => key), ["first", "second", "third", "joined"]);
+  });
+
+  await test("Prisma 8 keeps its isolation level, and refuses a single connection", async (t) => {
+    const database = prisma(postgres({ contract, url: server.url, transactionOptions: { isolationLevel: "Serializable" } }));
+    const single = new pg.Client(server.url);
+    t.after(() => Promise.all([database.close(), single.end()]));
+    const [row] = await database.transaction((db) => database.query(db, "show transaction_isolation", []), 60_000);
+    assert.deepEqual(row, { transaction_isolation: "serializable" });
+    const onOne = prisma(postgres({ contract, pg: single }));
+    await assert.rejects(onOne.transaction(failure, 60_000), /a URL or a pg.Pool/);
+  });
+}
 
 await test("a Prisma client on another driver fails in a handler too, and cannot join", async (t) => {
   const adapter = Object.assign(new PrismaPg({ connectionString: server.url }), { adapterName: "another" });

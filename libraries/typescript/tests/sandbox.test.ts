@@ -120,7 +120,7 @@ await test("describe and migrate fail outside the sandbox's database", async () 
   const run = (command: string, sandbox: string, url = server.url) => {
     const program = fileURLToPath(new URL("sandboxed.ts", import.meta.url));
     const env = { ...process.env, MESH_SANDBOX_DATABASE: sandbox, OWN_DATABASE: url, OWN_SCHEMA: schema };
-    const { status, stderr } = spawnSync(process.execPath, ["--import", "tsx", program, command], { env });
+    const { status, stderr } = spawnSync(process.execPath, [program, command], { env });
     return `${status} ${stderr}`;
   };
   assert.equal(run("describe", "sandbox_1"), `1 ${REFUSAL}\n`);

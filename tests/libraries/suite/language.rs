@@ -50,7 +50,7 @@ impl Language {
 /// takes seconds each time.
 pub(crate) async fn bundle_probe(project: &Project, folder: &Path, adapter: &str) {
     if adapter == "prisma" {
-        succeeds(project, folder, "node --import tsx scripts/generate.ts").await;
+        succeeds(project, folder, "node scripts/generate.ts").await;
     }
     let others = ["pg", "prisma", "drizzle", "typeorm"].into_iter().filter(|other| *other != adapter);
     let others = Vec::from_iter(others.map(|other| format!("--external:./{other}.ts"))).join(" ");
@@ -102,7 +102,7 @@ pub(crate) async fn succeeds(project: &Project, folder: &Path, line: &str) -> St
 /// Runs the tests that a pattern selects. Unlike pytest, Node.js also succeeds when it has found none.
 pub(crate) async fn node_tests_pass(project: &Project, folder: &Path, files: &str) {
     // On two cores, Node.js would run one file at a time, also while that only waits.
-    let line = format!("node --import tsx --test --test-concurrency=2 --test-reporter=tap {files}");
+    let line = format!("node --test --test-concurrency=2 --test-reporter=tap {files}");
     let report = succeeds(project, folder, &line).await;
     assert!(!report.contains("\n# pass 0\n") && report.contains("\n# skipped 0\n"), "{report}");
 }

@@ -36,7 +36,7 @@ impl Incident {
         let file = format!("tests/probe/{file}");
         let (adapter, command): (_, &[&str]) = match language {
             Language::Python => (PSYCOPG, &["python3", &file]),
-            Language::TypeScript => (PG, &["node", "--import", "tsx", &file]),
+            Language::TypeScript => (PG, &["node", &file]),
         };
         let (project, folder) = language.library().await;
         project.write("library/tests/probe/incidents.sql", schema);

@@ -5,7 +5,7 @@ use crate::suite::language::{Language, node_tests_pass, succeeds};
 #[tokio::test]
 async fn the_typescript_library_passes_its_own_tests() {
     let (project, folder) = Language::TypeScript.library().await;
-    succeeds(&project, &folder, "node --import tsx scripts/generate.ts").await;
+    succeeds(&project, &folder, "node scripts/generate.ts").await;
     node_tests_pass(&project, &folder, "tests/*.test.ts").await;
 }
 

@@ -140,7 +140,7 @@ async fn record(language: Language, release: &Path, archive: &Path) {
     succeeds(&project, &root, &format!("cp -R '{shown}/libraries/{}' library", language.name())).await;
     add_to_python_path(&mut project, root.join("library/src"));
     let (command, adapter, names) = match language {
-        Language::TypeScript => (json!(["node", "--import", "tsx", "tests/probe/main.ts"]), "pg", "exports.ts"),
+        Language::TypeScript => (json!(["node", "tests/probe/main.ts"]), "pg", "exports.ts"),
         Language::Python => (json!(language.probe()), "psycopg", "exports.txt"),
     };
     let manifest = format!(
@@ -162,7 +162,7 @@ async fn record(language: Language, release: &Path, archive: &Path) {
 /// The public names of the project's library: as imports in TypeScript, and as a list in Python.
 async fn exports(language: Language, project: &Project) -> String {
     let (interpreter, file, script) = match language {
-        Language::TypeScript => ("node --import tsx", "list_exports.ts", include_str!("released/list_exports.ts")),
+        Language::TypeScript => ("node", "list_exports.ts", include_str!("released/list_exports.ts")),
         Language::Python => ("python3", "list_exports.py", include_str!("released/list_exports.py")),
     };
     project.write(&format!("library/{file}"), script);

@@ -48,7 +48,7 @@ pub(super) async fn write_reports(shell: &Shell) -> anyhow::Result<()> {
 
     let image = with_project(&shell.state, "reports")?;
     image.add_installed(&install::node().await?, "bin/node")?;
-    image.pack_each(&[service("reports", "reports", &["node", "--import", "tsx", "reports.ts"])])?;
+    image.pack_each(&[service("reports", "reports", &["node", "reports.ts"])])?;
     images::import(shell).await
 }
 

@@ -64,7 +64,7 @@ fn another_projects_event_keeps_its_field_names(project: &Generated) {
                     print(Body.model_validate_json(sys.argv[1]).model_dump_json(exclude_none=True))";
     let mut node = project.command("node");
     let mut python = project.command("sh");
-    node.args(["--import", "tsx", "--input-type=module", "--eval", zod]);
+    node.args(["--input-type=module", "--eval", zod]);
     python.args(["-c", r#"cd apps/audit && .venv/bin/python -W error -c "$0" "$1""#, pydantic]);
     for mut reader in [node, python] {
         assert_eq!(expect_exit(0, reader.arg(body.to_string())).parse::<Value>().unwrap(), body);

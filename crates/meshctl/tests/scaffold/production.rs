@@ -54,7 +54,7 @@ async fn in_typescript() {
     let code = [include_str!("production/payments.ts.in"), "if (sagamesh.isMain("].concat();
     project.replace_first("payments.ts", "if (sagamesh.isMain(", &code);
     project.run(0, "meshctl sync");
-    live(&project, &["node", "--import", "./tracing.cjs", "--import", "tsx", "payments.ts"], true).await;
+    live(&project, &["node", "--import", "./tracing.cjs", "payments.ts"], true).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -83,7 +83,7 @@ impl Package<'_> {
     pub(super) fn table(self, service: &str, layout: &Layout) -> anyhow::Result<String> {
         let path = layout.folder.join(service).display().to_string();
         let module = format!("{}{service}", layout.module_prefix);
-        let values = [("service", service), ("path", &path), ("module", &module)];
+        let values = [("service", service), ("path", &path), ("module", &module), ("loader", layout.loader)];
         let table = fill(template(self.language, "service.toml.in")?.trim_start(), &values);
         let table = table + super::CONNECTIONS + &layout.settings;
         if self.directory.as_os_str().is_empty() {

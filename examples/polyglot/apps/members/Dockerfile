@@ -3,4 +3,4 @@ WORKDIR /app
 COPY . .
 RUN npm run build
 USER 65532:65532
-CMD ["node", "--import", "tsx", "main.ts"]
+CMD ["node", "main.ts"]

@@ -8,7 +8,7 @@ database:
   existingSecret: members-app
 sidecar:
   of: "members"
-  migrate: ["node","--import","tsx","migrate.ts"]
+  migrate: ["node","migrate.ts"]
   subscribers: |
     [subscribers.activate-member]
     event = "credits.credit_granted.v1"

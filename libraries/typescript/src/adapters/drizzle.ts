@@ -10,7 +10,10 @@ import { borrow } from "../connection/loan.ts";
 import { nestCallbacks } from "../connection/nesting.ts";
 import { applicationClients } from "../connection/savepoints.ts";
 import type { Database } from "../database.ts";
+import { checkVersions } from "../versions.ts";
 import { onPool } from "./pool.ts";
+
+checkVersions("drizzle-orm");
 
 interface Transaction {
   execute(query: SQL): PromiseLike<unknown>;

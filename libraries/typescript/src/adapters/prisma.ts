@@ -3,16 +3,20 @@
 import { EventEmitter } from "node:events";
 
 import type { Client as Connection, Pool } from "../connection/driver.ts";
-import { findHook, hookFinders, isOverridden, ownListener } from "../connection/hooks.ts";
+import { findHook, hookFinders, isOverridden } from "../connection/hooks.ts";
 import { allowLoans, borrow, type Loan } from "../connection/loan.ts";
 import { nestCallbacks } from "../connection/nesting.ts";
-import { withOverflows } from "../connection/overflow.ts";
 import { applicationClients } from "../connection/savepoints.ts";
 import { sessionOf, type Wrap } from "../connection/session.ts";
 import type { Database } from "../database.ts";
 import { FOREVER_MS } from "../deadline.ts";
+import { checkVersions } from "../versions.ts";
 import { onPool, type Pooled } from "./pool.ts";
+import { followClaims, isClaim } from "./prisma-claims.ts";
 import { refuseOtherRequests, separateRequests } from "./prisma-requests.ts";
+import { prisma8, type Prisma8Client } from "./prisma8.ts";
+
+checkVersions("@prisma/adapter-pg", "@prisma/client", "@prisma/orm-postgres");
 
 interface Transaction {
   $queryRawUnsafe(text: string, ...values: unknown[]): PromiseLike<unknown>;
@@ -60,28 +64,22 @@ async function findPool(driver: Driver, begin: (work: () => Promise<void>) => Pr
 }
 
 /**
- * Prisma hides the connection of the application's transaction. It is the one that got the answer to a publisher's
- * claim.
+ * Takes a client of Prisma 8, from `@prisma/orm-postgres/runtime`, that has a URL or a pool. `tx.db` is its transaction,
+ * whose timeout the library sets. It has the `isolationLevel` of the client's `transactionOptions`, or else that of the
+ * connection.
  */
-function followClaims(pool: Pool): (answer: unknown) => Connection | undefined {
-  const answers = new WeakMap<Connection, string>();
-  const listen = (client: Connection) =>
-    client.connection?.on("dataRow", ({ fields: [first] }: { fields: unknown[] }) => {
-      if (typeof first === "string" && first.startsWith('{"seed"')) answers.set(client, first);
-    });
-  const clients = () => withOverflows(pool).flatMap(({ _clients }) => _clients);
-  clients().forEach(listen);
-  const forget = (_: unknown, client: Connection) => answers.delete(client);
-  pool.on("connect", listen).on("release", ownListener(forget));
-  return (answer) => clients().find((client) => answers.get(client) === answer);
-}
-
+export function prisma<Db>(client: Prisma8Client<Db>): Database<Db>;
 /**
  * Takes a `PrismaClient` of Prisma 7, with `@prisma/adapter-pg`. `tx.db` is its interactive transaction, whose timeout
  * the library sets. It has the `isolationLevel` of the client's `transactionOptions`, or else that of the connection.
  * See `ServiceOptions.db` for other drivers.
  */
-export function prisma<PrismaClient extends Client>(client: PrismaClient): Database<PrismaTransaction<PrismaClient>> {
+export function prisma<PrismaClient extends Client>(client: PrismaClient): Database<PrismaTransaction<PrismaClient>>;
+export function prisma(client: Client | Prisma8Client<unknown>): Database<unknown> {
+  return "$transaction" in client ? prisma7(client) : prisma8(client);
+}
+
+function prisma7<PrismaClient extends Client>(client: PrismaClient): Database<PrismaTransaction<PrismaClient>> {
   type Db = PrismaTransaction<PrismaClient>;
   const interact = <Result>(work: (db: Db) => Promise<Result>, maxWait = FOREVER_MS, timeout = FOREVER_MS) =>
     (client.$transaction as Interactive<Db>)(work, { maxWait, timeout });
@@ -120,7 +118,7 @@ export function prisma<PrismaClient extends Client>(client: PrismaClient): Datab
     inspect: async (check) => (await current()).inspect(check),
     poolUse: () => pooled?.poolUse(),
     async query(db, text, values) {
-      if (sessionOf(db) || !text.includes("mesh.claim_request(")) return plain.query(db, text, values);
+      if (sessionOf(db) || !isClaim(text)) return plain.query(db, text, values);
       const { claimant } = await current();
       const rows = await plain.query(db, text, values);
       applicationClients.set(db as object, claimant(rows[0]?.result));

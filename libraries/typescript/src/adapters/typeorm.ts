@@ -13,9 +13,12 @@ import { sessionOf, type Session, type Wrap } from "../connection/session.ts";
 import type { Database } from "../database.ts";
 import { within } from "../deadline.ts";
 import { currentHandler } from "../running.ts";
+import { checkVersions } from "../versions.ts";
 import { onPool, type Pooled } from "./pool.ts";
 import { announcingEnd, findTransactionHook, holdBackEnd } from "./typeorm-hooks.ts";
 import { holdBackMethodHooks } from "./typeorm-transactional.ts";
+
+checkVersions("typeorm");
 
 /** The statements with which TypeORM begins and ends a transaction. */
 const FRAME = /^(START TRANSACTION|SET TRANSACTION ISOLATION LEVEL .*|COMMIT|ROLLBACK)$/;

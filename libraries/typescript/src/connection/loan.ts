@@ -35,7 +35,7 @@ export function allowLoans(pools: Pool): void {
   const { connect } = pools;
   pools.connect = function (this: Pool, ...args) {
     const loan = loans.getStore();
-    if (loan?.client && args.length === 0 && (loan.pool ??= this) === this) {
+    if (loan && args.length === 0 && (loan.pool ??= this) === this && loan.client) {
       const { client } = loan;
       loan.client = undefined;
       return Promise.resolve(client);
@@ -55,6 +55,14 @@ export function allowLoans(pools: Pool): void {
     return undefined as never;
   };
   wrappedMethods.set(pools.connect, connect);
+}
+
+/** The first pool with this prototype from which `use` takes a connection. */
+export async function poolUsedBy(prototype: Pool, use: () => Promise<unknown>): Promise<Pool | undefined> {
+  allowLoans(prototype);
+  const loan: Loan = {};
+  await loans.run(loan, use);
+  return loan.pool;
 }
 
 /** Gives the connection for code in a handler's context. `take` gives an ordinary one. */

@@ -66,7 +66,8 @@ export function expectBegin(): void {
 /** Makes the method of an ORM's class that runs a callback in a transaction run it in that transaction's scope. */
 export function nestCallbacks(object: object, method: string): void {
   type Method = (...args: unknown[]) => unknown;
-  let owner: Record<string, Method> | undefined;
+  // The client of Prisma 8 has no class.
+  let owner = object.constructor === Object ? (object as Record<string, Method>) : undefined;
   // Prisma's proxies hide their prototypes, but not their constructor.
   for (let prototype = object.constructor?.prototype; prototype; prototype = Object.getPrototypeOf(prototype)) {
     if (Object.hasOwn(prototype, method)) owner = prototype;

@@ -11,6 +11,7 @@ import type { Operation } from "../operation.ts";
 import type { Registry } from "../registry.ts";
 import { findRoute, pathOf } from "../route.ts";
 import type { Service } from "../service.ts";
+import { checkVersions } from "../versions.ts";
 
 export type { MountOptions };
 
@@ -42,6 +43,8 @@ function operationHandler<Db>(registry: Registry<Db>, operation: Operation<Db>) 
  * maxParamLength: 128 }`.
  */
 export function plugin<Db>(service: Service<Db>, { only }: MountOptions = {}): FastifyPluginAsync {
+  // The mount for NestJS imports this module on Express too, so the import cannot check the version.
+  checkVersions("fastify");
   const { registry } = service;
   return async (app) => {
     // A signature covers the bytes as they were sent. The application's parsers stay as they are outside this plugin.

@@ -10,8 +10,11 @@ import { route, send, type MountOptions } from "../http/node.ts";
 import { isDescribing } from "../main.ts";
 import { sandboxDatabase } from "../sandbox.ts";
 import type { Service } from "../service.ts";
+import { checkVersions } from "../versions.ts";
 import { middleware } from "./express.ts";
 import { plugin } from "./fastify.ts";
+
+checkVersions("@nestjs/common", "@nestjs/core");
 
 export interface MeshModuleOptions {
   /**

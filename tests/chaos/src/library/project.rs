@@ -77,7 +77,7 @@ async fn python(folder: &Path) -> Result<Launch> {
     Ok(Launch { interpreter: interpreter.trim().into(), script, environment: vec![("PYTHONPATH".to_owned(), path)] })
 }
 
-/// Bundles the program, because a run starts it about ten times, and `tsx` would take seconds for each start.
+/// Bundles the program, because a run starts it about ten times, and one file loads faster than hundreds.
 async fn typescript(folder: &Path) -> Result<Launch> {
     let manifest = read("libraries/typescript/package.json")?;
     let packages = install::node_packages(&manifest, &read("libraries/typescript/package-lock.json")?).await?;

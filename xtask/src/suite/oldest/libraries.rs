@@ -16,6 +16,8 @@ use crate::tree::{self, with_folder};
 const PYPROJECT: &str = "python/pyproject.toml";
 const REQUIREMENTS: &str = "python/requirements-dev.txt";
 const PACKAGE: &str = "typescript/package.json";
+/// The ranges of the peers for which the manifest accepts any version.
+const RANGES: &str = "typescript/src/versions.ts";
 
 /// The manual promises the first Prisma with savepoints. The manifest also admits older ones, for the projects that have them.
 const PRISMA: &str = "7.5.0";
@@ -26,7 +28,7 @@ const OPENTELEMETRY: [(&str, &str); 3] = [
     ("@opentelemetry/sdk-trace", "2.12.2"),
 ];
 /// Unlike pip, uv can prefer the lowest versions.
-const UV: &str = "uv==0.14.0\n";
+const UV: &str = "uv==0.14.1\n";
 /// The beginnings of the names of packages that only the Python library's tests need. They keep their usual versions.
 const TEST_TOOLS: [&str; 8] =
     ["asyncpg", "Flask-SQLAlchemy", "flit_core", "gevent", "gunicorn", "opentelemetry-", "psycopg2", "pytest"];
@@ -62,8 +64,10 @@ pub(super) fn pin_typescript(path: &OsStr, pins: &Path) -> anyhow::Result<()> {
     let mut manifest: Value = read(PACKAGE)?.parse()?;
     let peers = manifest["peerDependencies"].as_object().cloned().context("the library has no peer dependencies")?;
     let pinned = &mut manifest["devDependencies"];
+    let ranges = read(RANGES)?;
     for (name, range) in peers {
-        pinned[name] = exactly(lower_bound(range.as_str().unwrap_or_default())?).into();
+        let checked = ranges.split_once(&format!("\"{name}\": \"")).and_then(|(_, rest)| rest.split('"').next());
+        pinned[name] = exactly(lower_bound(checked.or(range.as_str()).unwrap_or_default())?).into();
     }
     for name in ["prisma", "@prisma/adapter-pg", "@prisma/client"] {
         pinned[name] = PRISMA.into();

@@ -18,6 +18,8 @@ pub(in crate::generate) struct Layout {
     pub(super) import_events: String,
     /// The lines of `mesh.toml` that it needs to find the package's modules.
     pub(super) settings: String,
+    /// In TypeScript: the arguments of Node.js that precede its file, as items of a list in `mesh.toml`.
+    pub(super) loader: &'static str,
 }
 
 impl Layout {
@@ -28,6 +30,7 @@ impl Layout {
             module_prefix: "services.".to_owned(),
             import_events: "import events".to_owned(),
             settings: String::new(),
+            loader: "",
         }
     }
 
@@ -36,7 +39,11 @@ impl Layout {
         let at_root = project.library_services().filter(|service| service.directory == project.root);
         let mut services = at_root.filter_map(|service| Code::of(project, &service.name).ok().flatten());
         let moved = services.find(|code| code.language == language && code.events.parent() != Some(&project.root));
-        moved.and_then(|code| Self::beside(&code)).unwrap_or_else(|| Self::generated(language))
+        let layout = moved.and_then(|code| Self::beside(&code)).unwrap_or_else(|| Self::generated(language));
+        // A package that has tsx may share modules whose syntax Node.js cannot strip.
+        let manifest = std::fs::read_to_string(project.root.join("package.json"));
+        let has_tsx = manifest.is_ok_and(|text| text.contains(r#""tsx":"#));
+        Self { loader: if has_tsx { r#""--import", "tsx", "# } else { "" }, ..layout }
     }
 
     fn beside(code: &Code<'_>) -> Option<Self> {
@@ -48,6 +55,7 @@ impl Layout {
             module_prefix: package_of(&code.file).map(|package| package + ".").unwrap_or_default(),
             import_events: format!("{from}import events"),
             settings: python_path.map(|path| format!("env.{PYTHON_PATH} = {path}\n")).unwrap_or_default(),
+            loader: "",
         })
     }
 }
