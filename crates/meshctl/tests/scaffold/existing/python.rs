@@ -8,7 +8,7 @@ use sagamesh_testkit::install;
 
 use super::{adopt, code_of_step, member, publishes_in_its_own_test, repository, sell, shell};
 
-const UV: &str = "uv==0.14.0";
+const UV: &str = "uv==0.14.1";
 const POETRY: &str = "poetry==2.5.4";
 
 const HANDLERS: &str = r#"
