@@ -14,7 +14,6 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, ensure};
-use clap::ValueEnum;
 use sagamesh_testkit::install::Version;
 
 use crate::{optimised, tree};
