@@ -22,6 +22,8 @@ pub(super) struct Declaration {
     pub(super) name: &'static str,
     pub(super) shares_transactions: bool,
     pub(super) is_recorded: bool,
+    /// Lists the fields of a request's record that are secret.
+    pub(super) secret_fields: fn(&Value) -> BTreeSet<String>,
     pub(super) personal: &'static [&'static str],
     pub(super) wait: Duration,
 }
@@ -32,9 +34,6 @@ pub(super) type BodyParser = Box<dyn FnOnce(&HeaderMap, &[u8]) -> Result<Parsed<
 /// The methods of [`Operation`], without its types.
 pub(super) trait ErasedOperation: Send + Sync {
     fn declaration(&self) -> &'static Declaration;
-
-    /// The fields of a request's record that the operation declares as secret.
-    fn secret_fields(&self, record: &Value) -> BTreeSet<String>;
 
     fn parse_path(self: Arc<Self>, parts: &mut Parts) -> BoxFuture<'_, Result<BodyParser, Problem>>;
 
@@ -64,13 +63,10 @@ impl<O: Operation> ErasedOperation for O {
             name: O::NAME,
             shares_transactions: O::SHARES_TRANSACTIONS,
             is_recorded: O::RECORDED,
+            secret_fields: secrets::declared::<O>,
             personal: O::PERSONAL,
             wait: O::WAIT,
         }
-    }
-
-    fn secret_fields(&self, record: &Value) -> BTreeSet<String> {
-        secrets::declared::<O>(record)
     }
 
     fn parse_path(self: Arc<Self>, parts: &mut Parts) -> BoxFuture<'_, Result<BodyParser, Problem>> {

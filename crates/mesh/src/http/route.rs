@@ -88,7 +88,8 @@ async fn accept(route: Arc<Route>, mesh: Mesh, request: Request) -> Result<Respo
     let parameters = raw.iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
     let input = Input { path: parameters, body: bytes[..].into() };
     let keyed = key.map(|key| (key, body.json.to_string()));
-    let redacted = Redacted::of(&*route.operation, &input, body.json).map_err(Problem::internal)?;
+    let redacted =
+        Redacted::of(&input, body.json, declared.secret_fields, declared.personal).map_err(Problem::internal)?;
     let claim = match keyed {
         Some((key, canonical)) => {
             let caller = Caller { parts, context: &context, name: route.operation.user(&head)? };

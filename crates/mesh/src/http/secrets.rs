@@ -9,7 +9,6 @@ use capture::state;
 use envelope::json::Json;
 use serde_json::Value;
 
-use super::erased::ErasedOperation;
 use super::operation::Operation;
 use super::reply::{AWAITED_KEY, Rendered};
 use super::{Problem, secret_types};
@@ -39,14 +38,14 @@ pub(super) struct Redacted {
 impl Redacted {
     /// None for a request without secrets. `body` is the parsed body of `input`.
     pub(super) fn of(
-        operation: &dyn ErasedOperation,
         input: &Input<'_>,
         body: Value,
+        secret_fields: fn(&Value) -> BTreeSet<String>,
+        personal: &[&str],
     ) -> serde_json::Result<Option<Self>> {
         let path: Value = input.path.iter().cloned().collect();
         let mut record = Value::from_iter([(PATH, path), (BODY, body)]);
-        let rules =
-            Secrets { secret: operation.secret_fields(&record), personal: names(operation.declaration().personal) };
+        let rules = Secrets { secret: secret_fields(&record), personal: names(personal) };
         let is_secret = |name: &str| rules.is_secret(name);
         let secrets = redact(&mut record, &is_secret);
         if secrets.is_empty() {
