@@ -11,7 +11,7 @@ pub(crate) fn target() -> anyhow::Result<PathBuf> {
     Ok(own.ancestors().nth(2).context("this program is not in a target directory")?.to_owned())
 }
 
-/// Makes a release build of `workspace` in [`target`]. Both sides of a comparison get thin LTO, as a new project does.
+/// Makes a release build of `workspace` in [`target`]. Both sides of a comparison get thin LTO.
 pub(crate) async fn build(workspace: &Path, arguments: &[&str]) -> anyhow::Result<()> {
     let mut cargo = Command::new(env!("CARGO"));
     // `cargo run` has set these for the benchmark. Build scripts that watch them would have nearly everything rebuilt.

@@ -80,17 +80,6 @@ impl Origin {
     }
 }
 
-/// Turns thin LTO on, if the manifest has a release profile that leaves it open. Our own profile does without it, because it
-/// would add many minutes to each build of `meshctl`.
-fn optimise_at_link_time(manifest: &mut DocumentMut) {
-    let profiles = manifest.get_mut("profile").and_then(Item::as_table_like_mut);
-    if let Some(release) = profiles.and_then(|profiles| profiles.get_mut("release")?.as_table_like_mut())
-        && !release.contains_key("lto")
-    {
-        release.insert("lto", toml_edit::value("thin"));
-    }
-}
-
 /// The line with which the mesh itself depends on a third party's crate.
 pub(super) fn third_party(name: &str) -> Option<String> {
     // Cargo has parsed this text to build the program.
@@ -98,9 +87,9 @@ pub(super) fn third_party(name: &str) -> Option<String> {
     Some(format!("{name} = {}", ours["workspace"]["dependencies"].get(name)?.as_value()?.clone().decorated("", "")))
 }
 
-pub(super) fn of(project: &str, origin: &Origin) -> String {
+/// The `[profile]` tables of a new project.
+pub(super) fn profiles() -> String {
     let mut ours: DocumentMut = OURS.parse().unwrap_or_default();
-    let dependencies: Vec<String> = THIRD_PARTY.into_iter().filter_map(third_party).collect();
     for package in NOT_COPIED {
         ours["profile"]["dev"]["package"][package] = Item::None;
     }
@@ -108,17 +97,15 @@ pub(super) fn of(project: &str, origin: &Origin) -> String {
     if let Some(dev) = ours["profile"]["dev"].as_table_mut() {
         dev.decor_mut().clear();
     }
-    optimise_at_link_time(&mut ours);
     ours.retain(|table, _| table == "profile");
-    let profile = ours.to_string();
+    ours.to_string().trim().to_owned()
+}
+
+pub(super) fn of(project: &str, origin: &Origin) -> String {
+    let dependencies: Vec<String> = THIRD_PARTY.into_iter().filter_map(third_party).collect();
     let mesh = PACKAGES.map(|name| origin.dependency(name)).join("\n");
     fill(
         template!("project/Cargo.toml.in"),
-        &[
-            ("project", project),
-            ("dependencies", &dependencies.join("\n")),
-            ("profile", profile.trim()),
-            ("mesh", &mesh),
-        ],
+        &[("project", project), ("dependencies", &dependencies.join("\n")), ("profile", &profiles()), ("mesh", &mesh)],
     )
 }

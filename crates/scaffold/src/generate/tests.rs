@@ -187,7 +187,6 @@ fn a_project_names_the_mesh_by_git_and_has_our_features_and_profile() {
         ours["profile"]["dev"]["package"].as_table_mut().unwrap().remove(package);
     }
     assert!(!manifest::of("travel", &origin).contains("checkout"), "a comment is for our maintainers");
-    ours["profile"]["release"].as_table_mut().unwrap().insert("lto".to_owned(), "thin".into());
     assert_eq!(theirs["profile"], ours["profile"]);
     let dependencies = theirs["workspace"]["dependencies"].as_table().unwrap();
     assert_eq!(dependencies.len(), 13);

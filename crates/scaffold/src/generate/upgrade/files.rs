@@ -4,16 +4,17 @@ use std::path::Path;
 
 use project::Project;
 use project::language::Language;
+use toml_edit::DocumentMut;
 
-use super::crates;
 use super::draft::Draft;
 use super::merge::Merge;
 use super::packages::{self, Installed};
+use super::{RELEASED, crates};
 use crate::generate::changes::Changes;
 use crate::generate::event::EVENTS;
 use crate::generate::library::{self, Package};
 use crate::generate::source_file::plain;
-use crate::generate::{ignored, template, workspace};
+use crate::generate::{ignored, manifest, template, workspace};
 
 /// The packages that `init` or `new` has written, each with its first service.
 fn generated_packages(project: &Project) -> Vec<(Package<'_>, &str)> {
@@ -50,7 +51,23 @@ pub(super) fn build_files(draft: &mut Draft<'_>) -> anyhow::Result<()> {
             None => leave(draft, &path, &merge),
         }
     }
-    Ok(())
+    profiles(draft)
+}
+
+/// Replaces Cargo's profiles with today's, if they are still those that a release has generated.
+fn profiles(draft: &mut Draft<'_>) -> anyhow::Result<()> {
+    let path = draft.project.root.join("Cargo.toml");
+    let Some(ours) = draft.text(&path)? else { return Ok(()) };
+    let profiles_of = |text: &str| text.parse::<toml::Table>().ok()?.remove("profile");
+    let mut released = RELEASED.dirs().filter_map(|release| {
+        profiles_of(release.get_file(release.path().join("project/profiles.toml"))?.contents_utf8()?)
+    });
+    if !profiles_of(&ours).is_some_and(|profiles| released.any(|generated| generated == profiles)) {
+        return Ok(());
+    }
+    let mut rest: DocumentMut = ours.parse()?;
+    rest.remove("profile");
+    draft.set_text(&path, &format!("{}\n\n{}\n", rest.to_string().trim_end(), manifest::profiles()))
 }
 
 fn of_package(draft: &mut Draft<'_>, package: Package<'_>, service: &str) -> anyhow::Result<()> {
