@@ -1,29 +1,27 @@
 //! Runs the CI checks. The last line of output is the test summary.
 
+use std::panic::resume_unwind;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
-use sagamesh_testkit::install;
 
 use crate::steps::{self, Step, clippy, own};
 use crate::suite::Report;
-use crate::{changes, pre_release, scripts, suite, tree};
+use crate::{changes, pre_release, scripts, suite, tools, tree};
 
 /// Redundant after a build with `.ci/rustc-linted`, which runs clippy itself.
 const CLIPPY: Step = ("lints", || clippy("--workspace --all-targets --test *"));
 
-/// The other steps that only analyse the source. Each selects the third-party features of the whole workspace, so that no dependency is
-/// checked twice.
-const LINTS: &[Step] = &[
-    // Also lints `mesh` as a user's service builds it: without `testing` and `failpoints`.
-    ("lints without the features of tests", || {
-        clippy("-p sagamesh-meshctl -p sagamesh --no-default-features --features shared-features")
-    }),
-    ("scripts", scripts::check),
-];
+/// Lints `mesh` as a user's service builds it: without `testing` and `failpoints`. It selects the third-party features of the whole
+/// workspace, so that no dependency is checked twice.
+const CLIPPY_FOR_USERS: Step = ("lints without the features of tests", || {
+    clippy("-p sagamesh-meshctl -p sagamesh --no-default-features --features shared-features")
+});
 
-/// The steps before the lints.
+const SCRIPTS: Step = ("scripts", scripts::check);
+
+/// The checks besides the lints.
 const STEPS: &[Step] = &[
     ("formatting", || tree::run(&mut tree::cargo(&["fmt", "--all", "--check"]))),
     ("tidy", || own(&["tidy"])),
@@ -53,8 +51,7 @@ pub(crate) fn run(arguments: &Ci) -> anyhow::Result<bool> {
     let build_lints = arguments.build_lints;
     let since = arguments.since.as_deref();
     let deadline = arguments.checks_within.map(|seconds| Instant::now() + Duration::from_secs(seconds));
-    steps::run(STEPS)?;
-    lint(build_lints)?;
+    beside_scripts(STEPS.iter().chain(clippy_steps(build_lints)))?;
     let begun = Instant::now();
     let mut reports = vec![suite::quick()?];
     match changes::only_markdown_since(&tree::root(), since)? {
@@ -71,19 +68,23 @@ pub(crate) fn run(arguments: &Ci) -> anyhow::Result<bool> {
 
 /// Runs the lints until one fails.
 pub(crate) fn lint(build_lints: bool) -> anyhow::Result<()> {
-    if !build_lints {
-        steps::run(&[CLIPPY])?;
-    }
-    steps::run(LINTS)
+    beside_scripts(clippy_steps(build_lints))
 }
 
-/// Runs this version of a program from conda-forge, or else the program on the `PATH`.
+fn clippy_steps(build_lints: bool) -> &'static [Step] {
+    if build_lints { &[CLIPPY_FOR_USERS] } else { &[CLIPPY, CLIPPY_FOR_USERS] }
+}
+
+/// Runs the steps while the scripts are checked, because that keeps only one core busy.
+fn beside_scripts<'a>(others: impl IntoIterator<Item = &'a Step>) -> anyhow::Result<()> {
+    std::thread::scope(|scope| {
+        let scripts = scope.spawn(|| steps::run([&SCRIPTS]));
+        steps::run(others).and(scripts.join().unwrap_or_else(|panic| resume_unwind(panic)))
+    })
+}
+
 fn run_tool(name: &'static str, version: &str, arguments: &[&str]) -> anyhow::Result<()> {
-    let runtime = tokio::runtime::Builder::new_current_thread().build()?;
-    let program = runtime.block_on(install::conda_forge(name, version, name)).unwrap_or_else(|error| {
-        println!("{error}, so {name} has to be on the PATH");
-        name.into()
-    });
+    let program = tools::pinned(name, version, name)?;
     tree::run(Command::new(program).args(arguments).current_dir(tree::root()))
 }
 

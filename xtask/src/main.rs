@@ -22,6 +22,7 @@ mod steps;
 mod suite;
 mod target;
 mod tidy;
+mod tools;
 mod tree;
 
 use std::process::ExitCode;
