@@ -4,6 +4,7 @@ use std::any::Any;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use tokio::task::{JoinError, JoinHandle};
 
 use super::{Delivery, ErasedSubscriber, Execution, ExecutionEnd, Inbox, Incoming, Verdict};
@@ -98,7 +99,6 @@ async fn guarded<I: Inbox>(
     let kept_by_task = (running, Arc::clone(&overdue));
     let inbox = delivery.inbox.clone();
     let subscriber = Arc::clone(subscriber);
-    // Boxed, because every future around this one would grow with it, until an unoptimised build overflows its stack.
     let work = Box::pin(async move {
         let _kept = kept_by_task;
         // Decode inside the task: it runs the contract's own code, which may panic too.
@@ -116,11 +116,9 @@ async fn guarded<I: Inbox>(
 }
 
 /// Runs a transaction in its own task, so that a panic is contained and the timeout does not cancel it.
-pub(crate) async fn isolated(
-    what: &str,
-    timeout: Duration,
-    work: impl Future<Output = ExecutionEnd> + Send + 'static,
-) -> ExecutionEnd {
+///
+/// `work` is boxed, because every future around it would grow with it, until an unoptimised build overflows its stack.
+pub(crate) async fn isolated(what: &str, timeout: Duration, work: BoxFuture<'static, ExecutionEnd>) -> ExecutionEnd {
     let limit = HandlerTimeout::new(timeout);
     let uncounted = Uncounted::default();
     let work = uncounted.attach(limit.attach(panics::reported(work)));

@@ -103,11 +103,12 @@ impl Work for Redoer<'_> {
         let rehearsal = Rehearsal { subscriber, incoming, saga, found, events };
         let running = self.context().links.bound(rehearsal.run(self.database.clone(), Arc::clone(self.context())));
         let (sender, mut receiver) = oneshot::channel();
-        let ended = isolated("it", timeout, async {
+        let work = Box::pin(async {
             let sent = running.await.map(|rehearsed| sender.send(rehearsed));
             sent.map_or_else(ExecutionEnd::Failed, |_| ExecutionEnd::Settled(Verdict::Handled))
         });
-        Ok(outcome(ended.await)?.ok().and_then(|_| receiver.try_recv().ok()))
+        let ended = isolated("it", timeout, work).await;
+        Ok(outcome(ended)?.ok().and_then(|_| receiver.try_recv().ok()))
     }
 
     async fn release(&self, letter: i64) -> Result<(), RecoveryError> {
@@ -217,7 +218,7 @@ impl Redoer<'_> {
         let incoming = self.as_seed_of(&events, subscriber.name(), incoming);
         let execution = Execution { name: subscriber.name(), incoming, attempt: 2, letter: letter.map(Letter::alone) };
         let database = self.database.clone();
-        isolated("it", timeout, async move {
+        let work = Box::pin(async move {
             let mut handler = match subscriber.prepare(&execution.incoming, execution.attempt) {
                 Ok(handler) => handler,
                 Err(error) => return ExecutionEnd::Undecodable(error),
@@ -243,8 +244,8 @@ impl Redoer<'_> {
                 }
                 ended => ended,
             }
-        })
-        .await
+        });
+        isolated("it", timeout, work).await
     }
 
     /// Repeats the request or the timer tick that published `events`.
@@ -282,10 +283,10 @@ impl Redoer<'_> {
             }
         };
         let transaction = self.context().links.bound(transaction);
-        isolated("it", REDO_WITHIN.saturating_mul(2), async {
+        let work = Box::pin(async {
             transaction.await.map_or_else(ExecutionEnd::Failed, |()| ExecutionEnd::Settled(Verdict::Handled))
-        })
-        .await
+        });
+        isolated("it", REDO_WITHIN.saturating_mul(2), work).await
     }
 }
 

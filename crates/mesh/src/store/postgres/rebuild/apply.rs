@@ -86,7 +86,7 @@ impl Applier {
             let committed = applier.inbox.context.links.bound(applier.run_work(work)).await;
             committed.map_or_else(from_failure, |()| ExecutionEnd::Settled(Verdict::Handled))
         };
-        match isolated("a transaction of the rebuild", TIMEOUT, task).await {
+        match isolated("a transaction of the rebuild", TIMEOUT, Box::pin(task)).await {
             ExecutionEnd::Outage(why) => Err(Outage(why)),
             ExecutionEnd::Failed(failure @ Failure::Outage(_)) => Err(Outage(failure.to_string())),
             ExecutionEnd::Failed(failure) => Ok(Err(failure)),
