@@ -57,7 +57,7 @@ impl Work for Redoer<'_> {
     type State = Row;
 
     async fn repeat(&self, step: &LostStep) -> Result<Result<(), String>, RecoveryError> {
-        self.acts.redo_due().await?;
+        Box::pin(self.acts.redo_due()).await?;
         if step.cause.as_ref().is_some_and(|cause| self.acts.holds_back(cause)) {
             return Ok(Err("follows a correction of its saga's state that is not redone".to_owned()));
         }
@@ -76,7 +76,7 @@ impl Work for Redoer<'_> {
     }
 
     async fn handle_quietly(&self, missed: &Missed) -> Result<bool, RecoveryError> {
-        self.acts.redo_due().await?;
+        Box::pin(self.acts.redo_due()).await?;
         if self.acts.holds_back(missed) {
             return Ok(false);
         }
@@ -130,7 +130,7 @@ impl Work for Redoer<'_> {
 impl Redoer<'_> {
     /// Delivers as the consumer does, but parks a delivery that needs a retry, because the broker may not redeliver it.
     pub(super) async fn deliver(&self, missed: &Missed) -> Result<(), RecoveryError> {
-        self.acts.redo_due().await?;
+        Box::pin(self.acts.redo_due()).await?;
         let Some(cause) = self.delivery_of(missed).await? else { return Ok(()) };
         if self.acts.holds_back(missed) {
             let holding = hold::behind_correction(self.database.clone(), Arc::clone(self.context()), cause);
@@ -138,7 +138,8 @@ impl Redoer<'_> {
             return Ok(held.map_err(|error| RecoveryError::Outage(error.to_string()))??);
         }
         let Cause { subscriber, incoming, .. } = cause;
-        let delivered = self.delivery.deliver(&subscriber, &incoming, &mut Next::on_arrival(&incoming)).await;
+        // Boxed, because the recovery's futures nest so deeply that an unoptimised build would overflow its stack.
+        let delivered = Box::pin(self.delivery.deliver(&subscriber, &incoming, &mut Next::on_arrival(&incoming))).await;
         let why = "it was not settled during the recovery of the database";
         if delivered.verdict.is_settled()
             || self.delivery.park(subscriber.name(), &incoming, delivered.attempt, why).await
